@@ -17,14 +17,25 @@ DATA_DIR ?= .cache/run
 FUZZTIME ?= 30s
 HOURS    ?= 200
 SEED     ?= 1
+# Most tests wait for servers and timers, so more packages than processors run at once.
+PACKAGES ?= $(shell echo $$(( $$(getconf _NPROCESSORS_ONLN) + 2 )))
+TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
 
-.PHONY: help run build examples test nightly race test-vm test-vm-ci test-install testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
+.PHONY: help run build release release-check examples test nightly race test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
 
 build: ## build bin/ten
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ten ./cmd/ten
+
+release: ## archives, .deb, .rpm, SBOMs and checksums in dist/; TARGETS=linux/amd64 chooses
+	rm -rf dist
+	$(GO) -C tools/release run . -version '$(VERSION)' -time '$(SOURCE_DATE_EPOCH)' -out ../../dist $(TARGETS)
+
+release-check: ## make release of HEAD in two clones, and compare the checksums
+	@tools/release/check.sh TARGETS='$(TARGETS)'
 
 examples: ## build the example programs that are written in Go
 	$(GO) build -o examples/hello/hello ./examples/hello
@@ -35,17 +46,16 @@ run: build examples ## build everything and serve examples/hello on PORT (defaul
 	@exec bin/ten serve --config examples/hello/tenement.toml --data-dir $(DATA_DIR) --port $(PORT)
 
 test: ## the tests, shuffled, the end-to-end tests included
-	$(GO) vet ./...
-	$(GO) test -vet=off -shuffle=on -timeout 15m ./... # vetted above
+	$(GO) test -vet=off -shuffle=on -p $(PACKAGES) -timeout 20m ./... # make lint runs vet
 
 nightly: ## what takes too long for every change: about three hours (root)
-	@set -e; for part in lint race e2e test-vm-ci test-install testacc-faults chaos soak sim fuzz; do \
+	@set -e; for part in race e2e test-vm-ci test-install test-deb test-apps testacc-faults chaos soak sim fuzz release-check; do \
 	  begin=$$(date +%s); $(MAKE) $$part; echo "== $$(( $$(date +%s) - begin )) s  make $$part"; done
 
-race: ## the tests under the race detector (needs a C compiler)
+race: ## the tests, and the servers that they start, under the race detector (needs a C compiler)
 	@command -v $${CC:-cc} >/dev/null 2>&1 || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && apt-get install -y -qq gcc libc6-dev; } || \
 	  { echo "make race: Go's race detector needs a C compiler: apt-get install gcc libc6-dev" >&2; exit 1; }
-	CGO_ENABLED=1 $(GO) test -race -shuffle=on -timeout 25m ./...
+	CGO_ENABLED=1 TEN_E2E_RACE=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -shuffle=on -timeout 60m ./...
 
 test-vm: ## the tests that need cgroup v2, quotas or systemd, in a virtual machine; VM='-run Quota ./e2e/vm'
 	@e2e/vm/run.sh $(VM)
@@ -55,6 +65,13 @@ test-vm-ci: ## the same, but where there can be no such machine it says why and 
 
 test-install: ## ten install, upgrade and uninstall, with systemd in a virtual machine; ten minutes
 	@e2e/vm/run.sh ./e2e/install
+
+test-deb: ## apt installs, upgrades and removes the .deb in a virtual machine
+	@e2e/vm/run.sh ./e2e/deb
+
+test-apps: ## ten apps from their quick-starts, by ten init and ten serve; installs their runtimes (Debian, root)
+	e2e/apps/install.sh all
+	TEN_APPS=all $(GO) test -count=1 -v -timeout 30m ./e2e/apps
 
 e2e: build examples ## the black-box tests against the real binary, the long ones too
 	TEN_E2E_LONG=1 $(GO) test -count=1 -v -timeout 30m ./e2e/... ./server/install
@@ -125,4 +142,4 @@ cross: ## the client commands build for other systems
 	GOOS=windows $(GO) build -o /dev/null ./cmd/terraform-provider-ten
 
 clean: ## remove what the targets above made
-	rm -rf bin .cache examples/hello/hello examples/chat/chat
+	rm -rf bin dist .cache examples/hello/hello examples/chat/chat

@@ -15,8 +15,11 @@ const (
 	MemberLeader   MemberRole = "leader"
 	MemberVoter    MemberRole = "voter"
 	MemberNonvoter MemberRole = "nonvoter" // has the whole state, but no vote
-	MemberNone     MemberRole = ""         // a node that is in the state, but not in Raft
+	MemberNone     MemberRole = ""         // the state has the node, Raft does not
 )
+
+// Votes reports whether a member with this role has a vote.
+func (r MemberRole) Votes() bool { return r == MemberLeader || r == MemberVoter }
 
 // Member is a node as the cluster sees it. It answers GET /api/nodes.
 type Member struct {
@@ -26,13 +29,13 @@ type Member struct {
 	// heard from it; Lag is how far it was behind then.
 	Index uint64 `json:"index,omitempty"`
 	Lag   uint64 `json:"lag,omitempty"`
-	// Gossip is the failure detector's opinion: alive, suspect, dead, left or unknown. It
-	// is a hint: only Status counts.
+	// Gossip is the state of the node in the failure detector: alive, suspect, dead, left or
+	// unknown. It is a hint: only Status counts.
 	Gossip       string    `json:"gossip,omitempty"`
 	GossipReason string    `json:"gossip_reason,omitempty"`
 	GossipSince  time.Time `json:"gossip_since,omitzero"`
-	// ClockFault says by how much its clock differs from the other nodes'; empty while it is right.
-	// It is for people to read: nothing is decided by it.
+	// ClockFault says by how much the node's clock differs from the others'; empty while it is right.
+	// It is for people: nothing depends on it.
 	ClockFault string `json:"clock_fault,omitempty"`
 	Instances  int    `json:"instances"` // placed on it
 }
@@ -42,13 +45,15 @@ type ClusterStatus struct {
 	ID     string `json:"id"`
 	Node   string `json:"node"`             // the id of the node that answers
 	Leader string `json:"leader,omitempty"` // the leader's id; empty while there is none
-	Index  uint64 `json:"index"`            // that the answering node has applied
-	// Stale is set when the answering node has lost the leader: what it says may be old.
+	Index  uint64 `json:"index"`            // the last that the answering node has applied
+	// Stale says that the answering node has lost the leader: its answer may be old.
 	Stale bool `json:"stale,omitempty"`
-	// AsOf is since when it has heard of no change then; absent if it has known no leader
-	// since it started.
+	// AsOf is when a stale node last heard of a change; absent if it has known no leader since it
+	// started.
 	AsOf    time.Time `json:"as_of,omitzero"`
 	Members []Member  `json:"members"`
+	// StoreProblems lists the servers without room for a push, and the bundles that lack copies.
+	StoreProblems []Health `json:"store_problems,omitempty"`
 }
 
 // NodeRequest is the body of PUT /api/nodes/{node}: what users write of a node.
@@ -56,8 +61,8 @@ type NodeRequest struct {
 	Eligibility Eligibility `json:"eligibility"`
 }
 
-// PlanRequest is the body of POST /api/plan: where would these go? Nothing is changed. An
-// empty request asks for the whole cluster as it is.
+// PlanRequest is the body of POST /api/plan, which tells where instances would go and changes
+// nothing. An empty request asks about the whole cluster as it is.
 type PlanRequest struct {
 	Service   *Service    `json:"service,omitempty"` // as if it were put first
 	Fleet     *Fleet      `json:"fleet,omitempty"`
@@ -71,20 +76,20 @@ type PlanResult struct {
 	Changes []Decision `json:"changes"`
 }
 
-// Decision is where one instance goes, and why, or why nowhere.
+// Decision says where one instance goes and why, or why it goes nowhere.
 type Decision struct {
 	Ref  Ref    `json:"ref"`
 	From string `json:"from,omitempty"` // node id
 	// Node is the id of the node chosen; empty: none can take it.
 	Node   string `json:"node,omitempty"`
 	Reason string `json:"reason"`
-	// Waits says that it can't go on before the server that has its data is back.
+	// Waits says that the instance needs the server that has its data.
 	Waits bool `json:"waits,omitempty"`
-	// Excluded says what ruled out how many nodes.
+	// Excluded lists what ruled out how many nodes.
 	Excluded []Exclusion `json:"excluded,omitempty"`
 }
 
-// Why returns the reason with what excluded how many nodes.
+// Why returns the reason together with the exclusions.
 func (d *Decision) Why() string {
 	if len(d.Excluded) == 0 {
 		return d.Reason
@@ -92,7 +97,7 @@ func (d *Decision) Why() string {
 	return d.Reason + "; excluded by " + d.Exclusions()
 }
 
-// Exclusions tells what excluded how many nodes, such as "memory (2 nodes), down (1 node)".
+// Exclusions lists in words what excluded how many nodes: "memory (2 nodes), down (1 node)".
 func (d *Decision) Exclusions() string {
 	parts := make([]string, len(d.Excluded))
 	for i, e := range d.Excluded {
@@ -111,8 +116,8 @@ type Exclusion struct {
 	Nodes  int    `json:"nodes"`
 }
 
-// JoinToken lets a server without the cluster's secret fetch it. Only the SHA-256 of its
-// own secret is stored.
+// JoinToken lets a new server fetch the cluster's secret. The cluster stores only the SHA-256 of the
+// token's own secret.
 type JoinToken struct {
 	ID          string    `json:"id"` // 12 hex digits
 	Description string    `json:"description,omitempty"`
@@ -154,14 +159,14 @@ type JoinTokenRequest struct {
 	MaxUses     int      `json:"max_uses,omitempty"`   // 0: any number
 }
 
-// CreatedJoinToken answers POST /api/join-tokens: the one time that the text is told.
+// CreatedJoinToken answers POST /api/join-tokens. No other answer has the text.
 type CreatedJoinToken struct {
 	JoinToken
 	Text string `json:"text"` // what `ten serve --token-file` reads
 }
 
-// SecretPhase is a step in the rotation of the cluster's secret. Each is taken once every
-// node has confirmed the one before.
+// SecretPhase is a step in the rotation of the cluster's secret. A step begins once every node has
+// confirmed the one before.
 type SecretPhase string
 
 // The phases of a rotation, in their order.
@@ -174,17 +179,16 @@ const (
 // SecretPhases lists every phase.
 func SecretPhases() []SecretPhase { return []SecretPhase{SecretInstall, SecretUse, SecretRemove} }
 
-// SecretStatus answers GET /api/secret: how far the rotation of the cluster's secret is.
-// Secrets are named by ids, which are digests and tell nothing of them.
+// SecretStatus answers GET /api/secret: how far the rotation of the cluster's secret is. The ids of
+// secrets are digests, which reveal nothing.
 type SecretStatus struct {
-	// Phase is the step that was taken last; empty before the first rotation.
+	// Phase is the latest step; empty before the first rotation.
 	Phase SecretPhase `json:"phase,omitempty"`
-	// Secrets are the ids of those that every node has to have in this phase, the one to
-	// use first.
+	// Secrets are the ids of the secrets that every node must have in this phase. Nodes use the first.
 	Secrets   []string  `json:"secrets"`
 	UpdatedAt time.Time `json:"updated_at,omitzero"`
-	// Complete is set when no rotation is under way: the last phase is confirmed by every
-	// node, or there was none.
+	// Complete says that no rotation is under way: every node has confirmed the last phase, or there
+	// was no rotation.
 	Complete bool         `json:"complete"`
 	Nodes    []SecretNode `json:"nodes"`
 }
@@ -193,6 +197,6 @@ type SecretStatus struct {
 type SecretNode struct {
 	ID        string   `json:"id"`
 	Name      string   `json:"name"`
-	Secrets   []string `json:"secrets"`   // the ids of those that it trusts, the one that it uses first
+	Secrets   []string `json:"secrets"`   // the ids of the secrets that it trusts; it uses the first
 	Confirmed bool     `json:"confirmed"` // it has taken the present phase
 }

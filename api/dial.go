@@ -5,8 +5,8 @@ import (
 	"net"
 )
 
-// Dial connects to an instance. On the way to a unix socket no link is followed: programs may
-// write where their sockets are, and could lead whoever connects to one that is not theirs.
+// Dial connects to an instance. It follows no link on the way to a unix socket: a program can write
+// to the directory of its socket, and could lead the connection to a socket that is not its own.
 func (e Endpoint) Dial(ctx context.Context, d *net.Dialer) (net.Conn, error) {
 	if e.Network != "unix" {
 		return d.DialContext(ctx, e.Network, e.Address)

@@ -16,7 +16,7 @@ const (
 	openedByNumber = "/proc/self/fd/%d"
 )
 
-// pin returns another path to the socket that is at path now, for as long as it is open.
+// pin opens the socket at path and returns another path to it, which holds until done is called.
 func pin(path string) (pinned string, done func(), err error) {
 	name, err := syscall.BytePtrFromString(path)
 	if err != nil {

@@ -2,5 +2,5 @@
 
 package api
 
-// pin is for servers, which only Linux has.
+// pin returns the path itself: servers run on Linux only.
 func pin(path string) (string, func(), error) { return path, func() {}, nil }

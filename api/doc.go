@@ -1,5 +1,5 @@
-// Package api is the vocabulary of tenement: the objects that users declare, the
-// cluster stores, nodes observe and every surface speaks about.
+// Package api is the vocabulary of tenement: the objects that users declare, the cluster stores and
+// nodes observe.
 //
 // The structs here are at once the HTTP body, the Raft payload, the stored value,
 // the client's result and the command line's --json output, so that a field means

@@ -111,6 +111,20 @@ func CodeOf(err error) Code {
 	return CodeInternal
 }
 
+// FieldsOf returns the fields of the input that an error is about; nil for most errors.
+func FieldsOf(err error) FieldErrors {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Fields
+	}
+	if all, ok := errors.AsType[FieldErrors](err); ok {
+		return all
+	}
+	if one, ok := errors.AsType[*FieldError](err); ok {
+		return FieldErrors{*one}
+	}
+	return nil
+}
+
 // FieldError says that one field of some input is wrong, what came and what is allowed.
 type FieldError struct {
 	Field string `json:"field"`
@@ -147,9 +161,8 @@ func (e FieldErrors) Unwrap() []error {
 // fieldChecks collects the errors of one Validate.
 type fieldChecks struct{ errs FieldErrors }
 
-// check notes an error unless ok. Got and want are turned into text, and into the
-// interfaces that fmt takes, only then: every write is validated, and nearly all are in
-// order.
+// check adds an error unless ok. Only then does it turn got and want into interfaces and text: every
+// write is validated, and nearly all are valid.
 func check[Got, Want any](c *fieldChecks, ok bool, field string, got Got, want Want) {
 	if !ok {
 		c.errs = append(c.errs, FieldError{Field: field, Got: fmt.Sprint(got), Want: fmt.Sprint(want)})

@@ -20,8 +20,10 @@ const (
 	EventNodeDeleted     EventType = "node.deleted"
 	EventTokenUpdated    EventType = "token.updated"
 	EventTokenDeleted    EventType = "token.deleted"
-	// EventResync is no change of an object: the server no longer has all changes since
-	// the index asked for. Read the objects again; what follows is what changed after the
+	// EventInstanceFailover says that an instance goes on from a replica.
+	EventInstanceFailover EventType = "instance.failover"
+	// EventResync is no change of an object. It says that the server no longer has all changes
+	// since the requested index. Read the objects again: the next events are the changes after this
 	// event's Index.
 	EventResync EventType = "resync"
 )
@@ -39,6 +41,9 @@ type Event struct {
 	Route    *Route    `json:"route,omitempty"`
 	Node     *Node     `json:"node,omitempty"`
 	Token    *Token    `json:"token,omitempty"`
+
+	// Failover comes with the Instance of an "instance.failover".
+	Failover *Failover `json:"failover,omitempty"`
 }
 
 // Stream is one of a program's two output streams.
@@ -61,7 +66,7 @@ type LogEntry struct {
 	// U+FFFD; a line over 64 KiB continues in entries whose Partial is set on all but the last.
 	Message string `json:"message"`
 	Partial bool   `json:"partial,omitempty"`
-	// Node is the id of the node that it ran on, where several were asked.
+	// Node is the id of the node that it ran on, if several nodes answer.
 	Node string `json:"node,omitempty"`
 }
 

@@ -15,7 +15,7 @@ type Fleet struct {
 	Replicas int    `json:"replicas"`
 	// Weight is the share, 0 to 100, that its members have together; null means 100.
 	Weight *int `json:"weight"`
-	// Placement replaces that of the service; null leaves it.
+	// Placement replaces the rules of the service; null keeps them.
 	Placement *PlacementRules `json:"placement,omitempty"`
 	Source    Source          `json:"source"`
 
@@ -25,7 +25,7 @@ type Fleet struct {
 	CreateKey string    `json:"create_key,omitempty"` // see [Service]
 }
 
-// MaxFleetName leaves room for the number of a member in its name.
+// MaxFleetName is the longest name of a fleet: it leaves room for the number in a member's name.
 const MaxFleetName = MaxNameLen - len("-99999")
 
 // MaxReplicas is the size of the largest fleet.
@@ -45,12 +45,28 @@ func (f *Fleet) Has(r Ref) bool {
 	return err == nil && 0 <= n && n < f.Replicas && r == f.Member(n)
 }
 
+// MaxSpares is how many spares a fleet has at most: their names must fit.
+const MaxSpares = 100
+
+const spareInfix = "-new"
+
+// Spare returns the name of the n-th spare, from 0. A spare is an additional member that a rollout
+// starts on the new revision before it stops an old member. It is removed when the rollout ends.
+func (f *Fleet) Spare(n int) Ref {
+	return Ref{Service: f.Service, ID: f.Name + spareInfix + strconv.Itoa(n)}
+}
+
+// IsSpare reports whether the instance is a spare of its fleet; see [Fleet.Spare].
+func (i *Instance) IsSpare() bool {
+	rest, ok := strings.CutPrefix(i.ID, i.Fleet)
+	return ok && i.Fleet != "" && strings.HasPrefix(rest, spareInfix)
+}
+
 // SetDefaults fills every unset field with its default.
 func (f *Fleet) SetDefaults() {
 	setDefault(&f.Source, SourceAPI)
 	if f.Weight == nil {
-		w := DefaultWeight
-		f.Weight = &w
+		f.Weight = new(DefaultWeight)
 	}
 }
 
@@ -69,12 +85,7 @@ func (f *Fleet) Validate() error {
 }
 
 // EffectiveWeight returns Weight or its default.
-func (f *Fleet) EffectiveWeight() int {
-	if f.Weight == nil {
-		return DefaultWeight
-	}
-	return *f.Weight
-}
+func (f *Fleet) EffectiveWeight() int { return effectiveWeight(f.Weight) }
 
 // Equal reports whether two fleets are the same specification.
 func (f *Fleet) Equal(o *Fleet) bool {
@@ -85,10 +96,7 @@ func (f *Fleet) Equal(o *Fleet) bool {
 // Clone returns a deep copy.
 func (f *Fleet) Clone() *Fleet {
 	c := *f
-	if f.Weight != nil {
-		w := *f.Weight
-		c.Weight = &w
-	}
+	c.Weight = copied(f.Weight)
 	c.Placement = f.Placement.Clone()
 	return &c
 }

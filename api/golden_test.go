@@ -23,21 +23,31 @@ var types = []any{
 	new(api.Error), new(api.FieldError), new(api.Problem), new(api.Capability),
 	new(api.SpawnRequest), new(api.WeightRequest), new(api.DeployRequest), new(api.RouteRequest), new(api.RouteResult),
 	new(api.TokenRequest), new(api.TokenPut), new(api.CreatedToken), new(api.Health), new(api.ClusterHealth), new(api.Storage),
-	new(api.Leftover), new(api.DataAdoption), new(api.StorageGC), new(api.DataSnapshot), new(api.DataSnapshotRequest),
+	new(api.Leftover), new(api.DataAdoption), new(api.Move), new(api.StorageGC), new(api.DataSnapshot), new(api.DataSnapshotRequest),
+	new(api.Replica), new(api.Failover),
+	new(api.DataDifference), new(api.DataFile),
 	new(api.UpgradeRequest), new(api.UpgradeResult), new(api.Telemetry), new(api.TLSStatus),
 	new(api.TLSCertificate), new(api.ServerHealth),
+	new(api.Job), new(api.JobStatus), new(api.Run), new(api.RunRequest), new(api.RunQuery), new(api.RunOutput), new(api.RunPiece),
+	new(api.Settings), new(api.SettingsChange),
+	new(api.BackupPlan), new(api.BackupSecrets), new(api.BackupStatus), new(api.Backup), new(api.BackupRequest),
+	new(api.RestoreRequest), new(api.RestoreResult),
 	new(api.Previous), new(api.PlacementRules), new(api.Affinity), new(api.Fleet), new(api.Member), new(api.ClusterStatus),
 	new(api.NodeRequest), new(api.PlanRequest), new(api.PlanResult), new(api.Decision), new(api.Exclusion),
 	new(api.JoinToken), new(api.JoinTokenRequest), new(api.CreatedJoinToken), new(api.SecretStatus), new(api.SecretNode),
 	new(api.RegistryServices), new(api.RegistryVersions), new(api.RegistryVersion), new(api.RegistryPlatform),
 	new(api.RegistryPackage), new(api.RegistrySigningKeys), new(api.RegistryKey),
 	new(api.Route), new(api.Backend), new(api.RouteStatus), new(api.BackendStatus),
+	new(api.Bundle), new(api.ChunkQuery), new(api.MissingChunks), new(api.StoreUsage),
+	new(api.RolloutRules), new(api.ServiceChange), new(api.InstanceDeploy), new(api.RolloutRequest), new(api.RollbackRequest),
+	new(api.History), new(api.HistoryEntry), new(api.Revision), new(api.Answers),
 	new(api.RoutesRequest), new(api.RoutePut), new(api.RouteDelete),
 	new(api.Rollout), new(api.MirrorVersions), new(api.MirrorVersion), new(api.MirrorArchives), new(api.MirrorArchive),
+	new(api.ExecRequest), new(api.WindowSize), new(api.ModuleVersions), new(api.Module), new(api.ModuleVersion),
 }
 
 // notJSON are exported structs that never become JSON as such.
-var notJSON = []string{"Assignment", "Ref"}
+var notJSON = []string{"Assignment", "ExecStreams", "Ref"}
 
 // The golden files are the wire format. A field may join; a difference in any other
 // line breaks clients and stored logs.

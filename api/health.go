@@ -6,21 +6,21 @@ import (
 	"time"
 )
 
-// Health answers GET /api/instances/{instance}/health: how an instance does. In a list of what
-// is wrong it may be about something else, which About names.
+// Health answers GET /api/instances/{instance}/health: the health of an instance. In a list of
+// problems it may be about something else: see About.
 type Health struct {
 	Service string `json:"service"`
 	ID      string `json:"id"`
-	// About is "cluster" or "node NAME" where it is about no instance.
+	// About is "cluster", "node NAME" or "service NAME"; empty for an instance.
 	About   string    `json:"about,omitempty"`
 	State   State     `json:"state"`
-	Trouble Trouble   `json:"trouble,omitempty"` // why State is not the whole truth
+	Trouble Trouble   `json:"trouble,omitempty"` // why State may no longer be true
 	Healthy bool      `json:"healthy"`           // accepts connections and passed its last health check
 	Reason  string    `json:"reason,omitempty"`
 	Since   time.Time `json:"since,omitzero"`
 }
 
-// Health sums up how the instance does.
+// Health returns the health of the instance.
 func (i *Instance) Health() *Health {
 	h := &Health{Service: i.Service, ID: i.ID, State: i.State()}
 	if o := i.Observed; o != nil {
@@ -30,19 +30,19 @@ func (i *Instance) Health() *Health {
 	return h
 }
 
-// Unwell reports whether something is wrong that somebody should look at.
+// Unwell reports whether somebody should look at it.
 func (h *Health) Unwell() bool {
 	switch h.State {
 	case StateUnhealthy, StateBackoff, StateFailed:
 		return true
-	case StateAsleep, StateStopped: // on a node that is lost: that is worth one line, not thousands
+	case StateAsleep, StateStopped: // the node may be lost: one line says so, not one for each instance
 		return false
 	default:
 		return h.About != "" || h.Trouble != ""
 	}
 }
 
-// Unsettled reports whether the instance is on its way up: it will be known soon how it does.
+// Unsettled reports whether the instance is still starting, so that its health is not known yet.
 func (h *Health) Unsettled() bool {
 	return h.Trouble == "" && (h.State == StatePending || h.State == StateStarting || h.State == StateRunning && !h.Healthy)
 }
@@ -51,8 +51,8 @@ func (h *Health) Unsettled() bool {
 // fields of a [Problem] are beside these.
 type ClusterHealth struct {
 	Well bool `json:"well"`
-	// Unwell counts what is not well, and Problems tells of it, at most a thousand. Only admins
-	// are told either.
+	// Unwell counts what is not well. Problems lists at most a thousand of it. Only admins see the
+	// two.
 	Unwell   int      `json:"unwell,omitempty"`
 	Problems []Health `json:"problems,omitempty"`
 }
@@ -60,8 +60,8 @@ type ClusterHealth struct {
 // forgivenElection is how long the cluster may be without a leader before that is a problem.
 const forgivenElection = 5 * time.Second
 
-// Problems tells what is wrong with the cluster itself: nodes that are not up, no leader, or
-// none if one more node fails.
+// Problems returns what is wrong with the cluster itself: nodes that are not up, a missing leader,
+// or one that would be missing if one more node failed. The problems of the store follow.
 func (s *ClusterStatus) Problems(now time.Time) []Health {
 	cut := s.Leader == "" && (s.AsOf.IsZero() || now.Sub(s.AsOf) >= forgivenElection)
 	var out []Health
@@ -82,7 +82,7 @@ func (s *ClusterStatus) Problems(now time.Time) []Health {
 		if m.Status == NodeLeft {
 			h.Reason = strings.TrimPrefix(h.Reason+"; expected back", "; ")
 		}
-		if m.Role == MemberLeader || m.Role == MemberVoter {
+		if m.Role.Votes() {
 			voters++
 			if well {
 				up++
@@ -112,5 +112,5 @@ func (s *ClusterStatus) Problems(now time.Time) []Health {
 			Reason: fmt.Sprintf("%d of %d voting nodes are up: if one more fails, nothing can be changed", up, voters),
 		})
 	}
-	return out
+	return append(out, s.StoreProblems...)
 }

@@ -68,12 +68,18 @@ const MaxWeight = 100
 // DefaultWeight is the weight of an instance that names none.
 const DefaultWeight = MaxWeight
 
+func effectiveWeight(w *int) int {
+	if w == nil {
+		return DefaultWeight
+	}
+	return *w
+}
+
 // RetiredFor is how long an instance that was deleted serves the routes that still lead to it.
 const RetiredFor = 15 * time.Minute
 
-// Instance is one copy of a service. Users write Desired, Weight and Pin; the leader
-// writes Node, Generation, Previous and DataNode; the owning node writes Observed; nobody
-// else touches them.
+// Instance is one copy of a service. Users write Desired, Weight, Pin and Settings. The leader writes
+// Node, Generation, Previous and DataNode. The owning node writes Observed.
 type Instance struct {
 	Service string  `json:"service"`
 	ID      string  `json:"id"`
@@ -88,33 +94,38 @@ type Instance struct {
 	// Fleet is the name of the fleet that it is a member of. The fleet's weight is shared
 	// by its members.
 	Fleet string `json:"fleet,omitempty"`
+	// Settings are its own variables and limits. A put without them keeps the stored ones, and empty
+	// ones remove those.
+	Settings *Settings `json:"settings,omitempty"`
 	// Revision is the state's index of the last change to what users write.
 	Revision  uint64    `json:"revision,omitempty"`
 	CreatedAt time.Time `json:"created_at,omitzero"`
-	CreateKey string    `json:"create_key,omitempty"` // see [Service]
-	// RetiredAt is when it was deleted while a stored route led to it. It serves that route
-	// until none leads to it, for RetiredFor at most; otherwise it is gone.
+	// CreateKey is as in [Service]. It is a pointer to keep an instance within 256 bytes.
+	CreateKey *string `json:"create_key,omitempty"`
+	// RetiredAt is when it was deleted, if a stored route led to it then. It serves until no route
+	// leads to it, for RetiredFor at most.
 	RetiredAt *time.Time `json:"retired_at,omitempty"`
 
 	// Node is the id of the node it is placed on; empty while it is not placed.
 	Node       string `json:"node,omitempty"`
 	Generation uint64 `json:"generation,omitempty"`
-	// Previous is where it goes on serving until Node does, while it is being moved.
+	// Previous is the placement that serves during a move, until the program on Node does.
 	Previous *Previous `json:"previous,omitempty"`
-	// DataNode is the id of the node that has its data directory, when that is another
-	// than Node: Node fetches it before the first start. It is Node while that has an earlier
-	// instance's and was not heard of yet, and DataNone for one that is to start without any.
+	// DataNode is the id of the node that has its data directory, if that is not Node: Node fetches
+	// the directory before the first start. It is the same as Node while that has the data of an
+	// earlier instance and has not reported yet. It is DataNone for an instance that starts without
+	// data.
 	DataNode string `json:"data_node,omitempty"`
-	// Ending is where an earlier program of this name may still run, if it must never run twice
-	// and that is another node than the one that has its data: it starts elsewhere only once that
-	// one has ended. The generation is the last that the earlier instance had.
+	// Ending is where an earlier program of this name may still run. It is set for an instance that
+	// must never run twice, if that node is not the one that has its data. The instance starts
+	// elsewhere only once the earlier program has ended. The generation is the earlier instance's
+	// last.
 	Ending *Previous `json:"ending,omitempty"`
-	// ServiceRevision is the revision of its service that it is to run, written by the
-	// leader where that is not the promoted one; see [Rollout].
+	// ServiceRevision is the revision of its service that it is to run. The leader writes it if
+	// that is not the promoted one; see [Rollout].
 	ServiceRevision uint64 `json:"service_revision,omitempty"`
-	// Unfit says which nodes, by id, could not execute its program, and why. It was moved away
-	// from them, and is not moved there while that holds: until its service changes or ten is
-	// started anew on the node.
+	// Unfit says why nodes, by id, could not execute its program. The leader moves it away from
+	// them, and not back until its service changes or ten starts anew on the node.
 	Unfit map[string]string `json:"unfit,omitempty"`
 
 	Observed *Observed `json:"observed,omitempty"`
@@ -129,47 +140,47 @@ type Previous struct {
 // Observed is what the owning node last saw of an instance. Null means never started.
 type Observed struct {
 	State State `json:"state"`
-	// Reason says in words why the state is what it is, for failed, backoff, unhealthy; or what
-	// holds back a program that runs.
+	// Reason says in words why it is failed, unhealthy or in backoff, or what holds back a running
+	// program.
 	Reason string `json:"reason,omitempty"`
 	PID    int    `json:"pid,omitempty"`
 	// Endpoint is where the instance accepts connections on its node.
 	Endpoint *Endpoint `json:"endpoint,omitempty"`
-	// Restarts counts starts after the first that were not wakes, since it was placed.
+	// Restarts counts the starts since it was placed, without the first one and without wakes.
 	Restarts int       `json:"restarts"`
 	ExitCode *int      `json:"exit_code,omitempty"` // of the last run; null while unknown
 	Since    time.Time `json:"since"`               // when State was entered
-	// ServiceRevision is the newest revision of the service that the program runs: the one
-	// that it was started from, or a later one that starts programs from the same.
+	// ServiceRevision is the newest revision of the service that the program runs: the one that it was
+	// started from, or a later one that starts the same program.
 	ServiceRevision uint64 `json:"service_revision,omitempty"`
 	Generation      uint64 `json:"generation"` // the placement that this was observed under
 	// Isolation is the level that the program runs under: one of the service's Levels.
 	Isolation Isolation `json:"isolation,omitempty"`
-	// OOMKills and PidsRefused count how often the run's limits were met; Throttled says
-	// that it wants more CPU than it may have.
+	// OOMKills and PidsRefused count how often the run met its limits. Throttled says that it wants
+	// more CPU than it may have.
 	OOMKills    int  `json:"oom_kills,omitempty"`
 	PidsRefused int  `json:"pids_refused,omitempty"`
 	Throttled   bool `json:"throttled,omitempty"`
-	// Healthy is set once the program passed a health check and has failed none since;
-	// without a health path, while it accepts connections.
+	// Healthy says that the program passed its last health check; without a health path, that it
+	// accepts connections.
 	Healthy bool `json:"healthy,omitempty"`
-	// Desired is what the user wanted when this was observed. An instance that sleeps,
-	// stopped or failed is only brought back by a change of the user's mind: when
-	// Instance.Desired differs from it.
+	// Desired is what the user wanted when this was observed. An instance that sleeps, is stopped
+	// or has failed starts again only if Instance.Desired is another by now.
 	Desired Desired `json:"desired,omitempty"`
-	// Unable says that the node could not execute the program at all: Reason names the file,
-	// directory, isolation level or limit that the node lacks. Nothing is known of the
-	// program itself, and another node may be able to.
+	// Unable says that the node could not execute the program at all. Reason names the file,
+	// directory, isolation level or limit that the node lacks. Another node may have it.
 	Unable bool `json:"unable,omitempty"`
-	// NoData says that the node knows the data directory to hold nothing but empty files,
-	// caches and directories. What is not known counts as data, see [Instance.HasData].
+	// NoData says that the data directory holds only empty files, caches and directories, as the
+	// node has checked. Unchecked directories count as data, see [Instance.HasData].
 	NoData bool `json:"no_data,omitempty"`
-	// Trouble is worked out whenever somebody asks, from what is known of the nodes, and is
-	// stored nowhere. Reason says more.
+	// SettingsRevision is the revision of the instance's [Settings] that State is about.
+	SettingsRevision uint64 `json:"settings_revision,omitempty"`
+	// Trouble is worked out for each answer, from the state of the nodes. It is never stored.
+	// Reason says more.
 	Trouble Trouble `json:"trouble,omitempty"`
 }
 
-// Trouble is why an instance is not as its State says.
+// Trouble says why an instance may not be as its State says.
 type Trouble string
 
 // The kinds of trouble.
@@ -193,8 +204,7 @@ func (i *Instance) SetDefaults() {
 	setDefault(&i.Desired, DesiredRunning)
 	setDefault(&i.Source, SourceAPI)
 	if i.Weight == nil {
-		w := DefaultWeight
-		i.Weight = &w
+		i.Weight = new(DefaultWeight)
 	}
 }
 
@@ -211,16 +221,12 @@ func (i *Instance) Validate() error {
 	if i.Fleet != "" {
 		c.name("fleet", i.Fleet)
 	}
+	i.Settings.check(&c)
 	return c.err()
 }
 
 // EffectiveWeight returns Weight or its default.
-func (i *Instance) EffectiveWeight() int {
-	if i.Weight == nil {
-		return DefaultWeight
-	}
-	return *i.Weight
-}
+func (i *Instance) EffectiveWeight() int { return effectiveWeight(i.Weight) }
 
 // DataNone is the DataNode of an instance that starts with an empty directory, whatever its node
 // has of an earlier one.
@@ -242,8 +248,8 @@ func (i *Instance) State() State {
 	}
 }
 
-// HasData reports whether the instance, which is one of s, has stored something that it must
-// not go on without: unless its node knows better, whatever was ever started has.
+// HasData reports whether the instance, which is one of s, has data that it must not lose. An
+// instance that was ever started has data, unless its node knows better.
 func (i *Instance) HasData(s *Service) bool {
 	if !s.Persist() {
 		return false
@@ -254,7 +260,7 @@ func (i *Instance) HasData(s *Service) bool {
 	return !i.Observed.NoData
 }
 
-// Standing sums up in a word how the instance does: its trouble if it has any, else its state.
+// Standing returns the trouble of the instance if it has any, else its state.
 func (i *Instance) Standing() string {
 	if o := i.Observed; o != nil && o.Trouble != "" {
 		return string(o.Trouble)
@@ -262,7 +268,7 @@ func (i *Instance) Standing() string {
 	return string(i.State())
 }
 
-// Accepts reports whether the instance accepts connections, healthy or not, as far as anybody
+// Accepts reports whether the instance accepts connections, healthy or not, as far as the cluster
 // knows.
 func (i *Instance) Accepts() bool {
 	s := i.State()
@@ -272,13 +278,13 @@ func (i *Instance) Accepts() bool {
 // DataAt returns the id of the node that has the instance's data directory; "" for none.
 func (i *Instance) DataAt() string { return cmp.Or(i.DataNode, i.Node) }
 
-// BoundToData reports whether the instance, which is one of s, may only go on with what it has
-// on the node DataAt: when that is lost, it waits.
+// BoundToData reports whether the instance, which is one of s, needs its data on the node DataAt.
+// If that node is lost, the instance waits for it.
 func (i *Instance) BoundToData(s *Service) bool {
 	return s.Disconnect() != DisconnectReplaceEmpty && i.HasData(s)
 }
 
-// WaitsFor says why an instance waits for n, which has its data, and what can be done.
+// WaitsFor says that an instance waits for n, which has its data, and what to do about it.
 func WaitsFor(n *Node) string {
 	return "waits for " + n.Name + ", which has its data and is " + string(n.Status) +
 		": start that server again; 'ten node remove " + n.Name + "' gives the data up"
@@ -288,29 +294,15 @@ func WaitsFor(n *Node) string {
 func (i *Instance) Equal(o *Instance) bool {
 	return i.Service == o.Service && i.ID == o.ID && i.Desired == o.Desired &&
 		i.EffectiveWeight() == o.EffectiveWeight() && i.Source == o.Source && i.SourceNode == o.SourceNode &&
-		i.Pin == o.Pin && i.Fleet == o.Fleet
+		i.Pin == o.Pin && i.Fleet == o.Fleet && i.Settings.Equal(o.Settings)
 }
 
 // Clone returns a deep copy.
 func (i *Instance) Clone() *Instance {
 	c := *i
-	if i.Weight != nil {
-		w := *i.Weight
-		c.Weight = &w
-	}
-	if i.RetiredAt != nil {
-		at := *i.RetiredAt
-		c.RetiredAt = &at
-	}
-	if i.Ending != nil {
-		e := *i.Ending
-		c.Ending = &e
-	}
-	if i.Previous != nil {
-		p := *i.Previous
-		c.Previous = &p
-	}
-	c.Unfit = maps.Clone(i.Unfit)
+	c.Weight, c.RetiredAt, c.CreateKey = copied(i.Weight), copied(i.RetiredAt), copied(i.CreateKey)
+	c.Ending, c.Previous = copied(i.Ending), copied(i.Previous)
+	c.Unfit, c.Settings = maps.Clone(i.Unfit), i.Settings.Clone()
 	c.Observed = i.Observed.Clone()
 	return &c
 }
@@ -321,35 +313,30 @@ func (o *Observed) Clone() *Observed {
 		return nil
 	}
 	c := *o
-	if o.Endpoint != nil {
-		e := *o.Endpoint
-		c.Endpoint = &e
-	}
-	if o.ExitCode != nil {
-		x := *o.ExitCode
-		c.ExitCode = &x
-	}
+	c.Endpoint, c.ExitCode = copied(o.Endpoint), copied(o.ExitCode)
 	return &c
 }
 
-// Assignment is an instance together with its service, all that the owning node needs
-// to converge on it. Both are shared and must not be changed.
+// Assignment is an instance together with its service: all that the owning node needs to run it.
+// Both are shared and must not be changed.
 type Assignment struct {
 	Instance *Instance
 	Service  *Service
-	// Fenced says that the node must not run it for now, whatever is desired: it is cut off
-	// from a cluster that may soon start it elsewhere.
+	// Fenced says that the node must not run it for now, whatever users want: the node is cut off,
+	// and the cluster may soon start the instance elsewhere.
 	Fenced bool
-	// Leaving says that it is to be started on another node, and that this one goes on
-	// with the program that it has until then.
+	// Leaving says that another node is about to start it. Until then this node keeps its program
+	// running.
 	Leaving bool
+	// Incomplete says why Service lacks a part of the instance's settings. Nothing may be started
+	// from it then. A program that runs goes on.
+	Incomplete error
 }
 
-// Report is what a node tells the cluster about one of its instances.
+// Report is what a node reports to the cluster about one of its instances.
 type Report struct {
 	Ref      Ref      `json:"ref"`
 	Observed Observed `json:"observed"`
-	// DataHere says that the node has the data directory now, if it had to be fetched from
-	// another.
+	// DataHere says that the node has fetched the data directory from another node.
 	DataHere bool `json:"data_here,omitempty"`
 }

@@ -1,6 +1,9 @@
 package api
 
-import "testing"
+import (
+	"reflect"
+	"testing"
+)
 
 // TestHasData: what is not known counts as data.
 func TestHasData(t *testing.T) {
@@ -22,5 +25,12 @@ func TestHasData(t *testing.T) {
 		if got := c.i.HasData(c.s); got != c.want {
 			t.Errorf("%s: got %t", c.name, got)
 		}
+	}
+}
+
+// The state holds a million instances. One more word would cost each of them the allocator's next size.
+func TestInstanceStaysSmall(t *testing.T) {
+	if i, o := reflect.TypeFor[Instance]().Size(), reflect.TypeFor[Observed]().Size(); i > 256 || o > 192 {
+		t.Errorf("an instance takes %d bytes and its report %d, want at most 256 and 192", i, o)
 	}
 }

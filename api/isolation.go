@@ -1,19 +1,21 @@
 package api
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
+	"io/fs"
 	"path"
 	"slices"
 	"strings"
 )
 
-// Isolation is how strongly an instance is set apart from its node and its neighbours.
+// Isolation is how strongly an instance is separated from its node and its neighbours.
 type Isolation string
 
-// The isolation levels, weakest first. A level that this build or machine lacks is an
-// error that names it; a weaker one takes its place only where the service lists it in
-// IsolationFallbacks.
+// The isolation levels, weakest first. If the build or the machine lacks a level, the error names
+// it. A weaker one takes its place only if the service lists it in IsolationFallbacks.
 const (
 	IsolationProcess     Isolation = "process"     // a bare process: for trusted code
 	IsolationNamespace   Isolation = "namespace"   // a user, root directory, pids, mounts and ipc of its own
@@ -36,7 +38,7 @@ func Isolations() []Isolation {
 
 // Levels returns the isolation levels that an instance may run under, the wanted one first.
 func (s *Service) Levels() []Isolation {
-	return append([]Isolation{s.Isolation}, s.IsolationFallbacks...)
+	return append([]Isolation{cmp.Or(s.Isolation, DefaultIsolation)}, s.IsolationFallbacks...)
 }
 
 // Network is the network that an instance is on.
@@ -44,20 +46,15 @@ type Network string
 
 // The networks.
 const (
-	NetworkHost Network = "host" // the node's: it reaches, and may listen on, what any program there can
-	NetworkNone Network = "none" // none but a loopback of its own: it is reached through its unix socket only
+	NetworkHost Network = "host" // the node's: it connects and listens like any program of the node
+	NetworkNone Network = "none" // only a loopback of its own: others reach it through its unix socket
 )
 
 // Networks lists every network.
 func Networks() []Network { return []Network{NetworkHost, NetworkNone} }
 
 // NetworkOrHost returns the service's network or its default.
-func (s *Service) NetworkOrHost() Network {
-	if s.Network == "" {
-		return NetworkHost
-	}
-	return s.Network
-}
+func (s *Service) NetworkOrHost() Network { return cmp.Or(s.Network, NetworkHost) }
 
 // Mount makes a path of the node visible to a program that has a root directory of its
 // own: "SOURCE[:TARGET][:ro|:rw]". Target defaults to the same path, and ro is the default.
@@ -78,22 +75,22 @@ func (m Mount) Parse() (source, target string, writable, ok bool) {
 	return path.Clean(source), path.Clean(target), writable, true
 }
 
-// CgroupOf returns the name of the cgroup of all instances of the server that has a data
-// directory: there may be several on a machine.
+// CgroupOf returns the name of the cgroup for all instances of a server. The data directory tells
+// apart the servers of one machine.
 func CgroupOf(dataDir string) string {
 	sum := sha256.Sum256([]byte(dataDir))
 	return "tenement-" + hex.EncodeToString(sum[:4])
 }
 
-// DefaultPidsLimit is how many processes and threads an instance may have that names no
-// limit and runs at another level than process.
+// DefaultPidsLimit is how many processes and threads an instance may have without a limit of its
+// own. It does not hold at the level process.
 const DefaultPidsLimit = 512
 
-// maxCPULimit is what no machine has, in percent of one CPU.
+// maxCPULimit is more than any machine has, in percent of one CPU.
 const maxCPULimit = 100 * 4096
 
-// HardLimits returns the fields of the limits that a service names and a node must be able
-// to enforce. Isolation and Node.Lacks speak of them by these names.
+// HardLimits returns the fields of the limits that the service sets and a node must enforce.
+// Node.Lacks has the same names.
 func (s *Service) HardLimits() []string {
 	var out []string
 	for _, l := range []struct {
@@ -127,4 +124,20 @@ func (s *Service) validateIsolation(c *fieldChecks) {
 	check(c, slices.Contains(Networks(), s.NetworkOrHost()), "network", s.Network, oneOf[Network](Networks()))
 	check(c, s.NetworkOrHost() == NetworkHost || !slices.Contains(s.Levels(), IsolationProcess), "network", s.Network,
 		`"host" where isolation may be "process"`)
+}
+
+// maxWritable bounds Service.Writable: each entry costs a mount at every start.
+const maxWritable = 32
+
+func (s *Service) validateWritable(c *fieldChecks) {
+	if len(s.Writable) > maxWritable {
+		check(c, false, "writable", len(s.Writable), fmt.Sprintf("at most %d folders", maxWritable))
+		return
+	}
+	for i, p := range s.Writable {
+		below := fs.ValidPath(p) && p != "." && !hasNUL(p)
+		check(c, below, "writable", p, `folders below the working directory, such as "media" or "var/db", without ".", ".." or a slash at either end`)
+		overlaps := func(o string) bool { return strings.HasPrefix(p+"/", o+"/") || strings.HasPrefix(o, p+"/") }
+		check(c, !below || !slices.ContainsFunc(s.Writable[:i], overlaps), "writable", p, "each folder once, and none inside another")
+	}
 }

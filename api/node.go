@@ -13,7 +13,7 @@ type Eligibility string
 const (
 	EligibilityEligible Eligibility = "eligible"
 	EligibilityCordoned Eligibility = "cordoned" // keeps what it has, gets nothing new
-	EligibilityDraining Eligibility = "draining" // and what it has moves away, one at a time
+	EligibilityDraining Eligibility = "draining" // gets nothing new, and its instances move away, one at a time
 )
 
 // Eligibilities lists every eligibility.
@@ -27,8 +27,8 @@ type NodeStatus string
 // The statuses of a node. A node that never had one is up.
 const (
 	NodeUp   NodeStatus = "up"
-	NodeDown NodeStatus = "down" // does not answer; after Node.Deadline its instances are replaced
-	NodeLeft NodeStatus = "left" // said good-bye and is expected back: its instances stay its own
+	NodeDown NodeStatus = "down" // does not answer; after Node.Deadline the leader replaces its instances
+	NodeLeft NodeStatus = "left" // was stopped and is expected back: it keeps its instances
 )
 
 // Node is one server of the cluster. It describes itself at every start; users write
@@ -43,32 +43,32 @@ type Node struct {
 	Capacity Capacity          `json:"capacity"`
 	// Isolations lists the levels that work on the node.
 	Isolations []Isolation `json:"isolations,omitempty"`
-	// Lacks says what services may ask for and the node can't do, and why: the key is an
-	// isolation level, or the field of a limit, such as memory_limit.
+	// Lacks says why the node can't do what services may ask for. The keys are isolation levels, and
+	// fields of limits such as memory_limit.
 	Lacks       map[string]string `json:"lacks,omitempty"`
 	Eligibility Eligibility       `json:"eligibility"`
 	Version     string            `json:"version,omitempty"`
-	// StateVersion is the newest version of the replicated state's commands that the node
-	// understands. The cluster uses none that one of its nodes does not.
+	// StateVersion is the newest version of the state's commands that the node understands. The
+	// cluster uses only versions that all its nodes understand.
 	StateVersion int `json:"state_version,omitempty"`
 	// HTTPAddress, PeerAddress and GossipAddress are where others reach it, host:port.
 	HTTPAddress   string `json:"http_address,omitempty"`
 	PeerAddress   string `json:"peer_address,omitempty"`
 	GossipAddress string `json:"gossip_address,omitempty"`
-	// SecretIDs names the cluster secrets that the node trusts, the one that it uses first.
-	// They are digests: they tell nothing of the secrets.
+	// SecretIDs names the cluster secrets that the node trusts. It uses the first. The ids are
+	// digests, which reveal nothing.
 	SecretIDs []string `json:"secret_ids,omitempty"`
-	// Vote is false on a node that is never to vote; see [Node.Votes].
+	// Vote is false on a node that must never vote; see [Node.Votes].
 	Vote *bool `json:"vote,omitempty"`
 
 	Status       NodeStatus `json:"status,omitempty"`
 	StatusReason string     `json:"status_reason,omitempty"` // why it is down, in words
 	StatusSince  time.Time  `json:"status_since,omitzero"`
-	// Deadline is when the instances of a node that is down are replaced. It is part of
-	// the state so that the next leader keeps it.
+	// Deadline is when the leader replaces the instances of a node that is down. It is part of the
+	// state, so that the next leader keeps it.
 	Deadline time.Time `json:"deadline,omitzero"`
-	// Behind says why the node does not follow what the cluster decides, although it
-	// answers. It is given no instances until it does.
+	// Behind says why the node does not follow the cluster's state, although it answers. Until it
+	// does, it gets no instances.
 	Behind string `json:"behind,omitempty"`
 
 	Revision uint64    `json:"revision,omitempty"`
@@ -78,8 +78,8 @@ type Node struct {
 // CPUSharesPerCPU is what one CPU counts against the cpu_shares of the instances on it.
 const CPUSharesPerCPU = 1024
 
-// Capacity is what a node has to give to instances; the limits of those that are placed
-// on it count against it. A zero is no bound.
+// Capacity is what a node has for instances. The limits of the instances on it count against it. A
+// zero is no bound.
 type Capacity struct {
 	CPUs    int  `json:"cpus"`
 	Memory  Size `json:"memory"`
@@ -101,14 +101,14 @@ func (n *Node) Validate() error {
 	return c.err()
 }
 
-// Reachable reports whether the leader reaches the node, for all it knows.
+// Reachable reports whether the leader reaches the node, as far as the state says.
 func (n *Node) Reachable() bool { return n.Status == "" || n.Status == NodeUp }
 
-// Votes reports whether the node may be given a vote: true unless it says otherwise.
+// Votes reports whether the node may have a vote: true unless it says otherwise.
 func (n *Node) Votes() bool { return n.Vote == nil || *n.Vote }
 
-// Equal reports whether two nodes describe themselves alike and are as eligible, whatever
-// the leader and the state have written of them.
+// Equal reports whether two nodes have the same description and eligibility. It ignores what the
+// leader and the state have written.
 func (n *Node) Equal(o *Node) bool {
 	return n.ID == o.ID && n.Name == o.Name && n.Region == o.Region && n.Zone == o.Zone &&
 		n.Provider == o.Provider && maps.Equal(n.Labels, o.Labels) && n.Capacity == o.Capacity &&
@@ -124,9 +124,6 @@ func (n *Node) Clone() *Node {
 	c.Isolations = slices.Clone(n.Isolations)
 	c.Lacks = maps.Clone(n.Lacks)
 	c.SecretIDs = slices.Clone(n.SecretIDs)
-	if n.Vote != nil {
-		v := *n.Vote
-		c.Vote = &v
-	}
+	c.Vote = copied(n.Vote)
 	return &c
 }

@@ -5,20 +5,20 @@ import (
 	"strings"
 )
 
-// OnDisconnect says what becomes of an instance whose node is cut off from the leader.
+// OnDisconnect says what happens to an instance whose node is cut off from the leader.
 type OnDisconnect string
 
 // The ways to deal with a node that is cut off.
 const (
-	// DisconnectReplace: started elsewhere after the deadline, unless it has data: then it waits
-	// for its node. The old one goes on until its node is back.
+	// DisconnectReplace: it starts elsewhere after the deadline. One with data waits for its node. The
+	// old program runs until its node is back.
 	DisconnectReplace OnDisconnect = "replace"
-	// DisconnectReplaceEmpty: the same, but one that has data starts elsewhere without them.
+	// DisconnectReplaceEmpty: as DisconnectReplace, but one with data starts elsewhere without them.
 	DisconnectReplaceEmpty OnDisconnect = "replace-empty"
-	// DisconnectKeep: goes on alone, and is never doubled.
+	// DisconnectKeep: it runs on, and starts nowhere else.
 	DisconnectKeep OnDisconnect = "keep"
-	// DisconnectStop: its node stops it by itself, before the leader may start it
-	// elsewhere, as with DisconnectReplace: never two at a time.
+	// DisconnectStop: its node stops it, and only then may the leader start it elsewhere, as with
+	// DisconnectReplace: there are never two at a time.
 	DisconnectStop OnDisconnect = "stop"
 )
 
@@ -46,8 +46,8 @@ const (
 	SpreadByRegion SpreadBy = "region"
 )
 
-// PlacementRules says where instances may run, and where they run best. A nil one is the
-// zero one: any node, spread over nodes.
+// PlacementRules say where instances may run, and where they run best. Nil means the same as the zero
+// value: any node, spread over nodes.
 type PlacementRules struct {
 	Strategy Strategy `json:"strategy,omitempty"`  // default spread
 	SpreadBy SpreadBy `json:"spread_by,omitempty"` // default node
@@ -55,8 +55,8 @@ type PlacementRules struct {
 	Constraints []Constraint `json:"constraints,omitempty"`
 	// Affinities make nodes better, or worse.
 	Affinities []Affinity `json:"affinities,omitempty"`
-	// AntiAffinity names services whose instances it never shares a node with. Its own
-	// name means at most one of its instances on a node.
+	// AntiAffinity names services with which it never shares a node. Its own name means at most one
+	// of its instances on a node.
 	AntiAffinity []string `json:"anti_affinity,omitempty"`
 }
 
@@ -66,19 +66,17 @@ type Affinity struct {
 	Weight int        `json:"weight"` // -100 (avoid) to 100 (prefer), not 0
 }
 
-// IsZero reports whether the rules say nothing but the defaults.
-func (p *PlacementRules) IsZero() bool {
-	return p.strategy() == StrategySpread && p.spreadBy() == SpreadByNode && (p == nil || len(p.Constraints) == 0 &&
-		len(p.Affinities) == 0 && len(p.AntiAffinity) == 0)
-}
+// IsZero reports whether the rules are the defaults.
+func (p *PlacementRules) IsZero() bool { return p.Equal(nil) }
 
 // Equal reports whether two sets of rules mean the same.
 func (p *PlacementRules) Equal(o *PlacementRules) bool {
-	if p == nil || o == nil {
-		return p.IsZero() && o.IsZero()
+	if p == o {
+		return true
 	}
-	return p.strategy() == o.strategy() && p.spreadBy() == o.spreadBy() && slices.Equal(p.Constraints, o.Constraints) &&
-		slices.Equal(p.Affinities, o.Affinities) && slices.Equal(p.AntiAffinity, o.AntiAffinity)
+	a, b := p.WithDefaults(), o.WithDefaults()
+	return a.Strategy == b.Strategy && a.SpreadBy == b.SpreadBy && slices.Equal(a.Constraints, b.Constraints) &&
+		slices.Equal(a.Affinities, b.Affinities) && slices.Equal(a.AntiAffinity, b.AntiAffinity)
 }
 
 // Clone returns a deep copy; nil for nil.
@@ -93,41 +91,29 @@ func (p *PlacementRules) Clone() *PlacementRules {
 	return &c
 }
 
-func (p *PlacementRules) strategy() Strategy {
-	if p == nil || p.Strategy == "" {
-		return StrategySpread
-	}
-	return p.Strategy
-}
-
-func (p *PlacementRules) spreadBy() SpreadBy {
-	if p == nil || p.SpreadBy == "" {
-		return SpreadByNode
-	}
-	return p.SpreadBy
-}
-
 // WithDefaults returns the rules, never nil, with Strategy and SpreadBy filled in.
 func (p *PlacementRules) WithDefaults() *PlacementRules {
 	c := PlacementRules{}
 	if p != nil {
 		c = *p
 	}
-	c.Strategy, c.SpreadBy = p.strategy(), p.spreadBy()
+	setDefault(&c.Strategy, StrategySpread)
+	setDefault(&c.SpreadBy, SpreadByNode)
 	return &c
 }
 
-// maxRules bounds each list of a PlacementRules: every one is tried on every node.
+// maxRules bounds each list of PlacementRules: the scheduler tries every rule on every node.
 const maxRules = 32
 
 func (p *PlacementRules) check(c *fieldChecks) {
 	if p == nil {
 		return
 	}
+	p = p.WithDefaults()
 	strategies := []Strategy{StrategySpread, StrategyBinpack}
-	check(c, slices.Contains(strategies, p.strategy()), "placement.strategy", p.Strategy, oneOf[Strategy](strategies))
+	check(c, slices.Contains(strategies, p.Strategy), "placement.strategy", p.Strategy, oneOf[Strategy](strategies))
 	over := []SpreadBy{SpreadByNode, SpreadByZone, SpreadByRegion}
-	check(c, slices.Contains(over, p.spreadBy()), "placement.spread_by", p.SpreadBy, oneOf[SpreadBy](over))
+	check(c, slices.Contains(over, p.SpreadBy), "placement.spread_by", p.SpreadBy, oneOf[SpreadBy](over))
 	check(c, len(p.Constraints) <= maxRules, "placement.constraints", len(p.Constraints), "at most 32")
 	for _, k := range p.Constraints {
 		check(c, k.valid(), "placement.constraints", k, constraintSyntax)
@@ -165,8 +151,8 @@ func ParseConstraint(s string) (Constraint, error) {
 	return Constraint(p.String()), nil
 }
 
-// UnmarshalText implements encoding.TextUnmarshaler. It brings what it can read into the
-// canonical form and leaves the rest for Validate to report.
+// UnmarshalText implements encoding.TextUnmarshaler. It turns a valid constraint into its canonical
+// form and leaves any other text for Validate to report. It returns no error.
 func (k *Constraint) UnmarshalText(b []byte) error {
 	*k = Constraint(b)
 	if p, ok := parseConstraint(string(b)); ok {
@@ -187,8 +173,7 @@ func (k Constraint) Compile() func(*Node) bool {
 	return p.holds
 }
 
-// condition is a constraint taken apart. Without values it asks whether the attribute is
-// there.
+// condition is a parsed constraint. Without values it asks whether the node has the attribute.
 type condition struct {
 	attribute string
 	values    []string

@@ -28,8 +28,8 @@ func ValidName(s string) bool {
 	return true
 }
 
-// ReservedName reports whether no service may have the name, because a file of ten's own
-// has it in the data directory, where each service has a directory.
+// ReservedName reports whether a service must not have the name. Each service has a directory in
+// the data directory, where ten has files of its own.
 func ReservedName(s string) bool { return s == "api_token" }
 
 // checkName returns a *FieldError for the named field unless s is a valid name.

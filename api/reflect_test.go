@@ -35,7 +35,7 @@ func fill(v reflect.Value, name string, seed int) {
 		v.SetBool(true)
 	case reflect.Int, reflect.Int64:
 		v.SetInt(int64(10 + seed))
-	case reflect.Uint8, reflect.Uint64:
+	case reflect.Uint8, reflect.Uint16, reflect.Uint64:
 		v.SetUint(uint64(20 + seed))
 	case reflect.Float64:
 		v.SetFloat(1.5 + float64(seed))
@@ -149,7 +149,8 @@ func shared(t *testing.T, path string, a, b reflect.Value) {
 }
 
 func TestObjects(t *testing.T) {
-	testObject[api.Service](t, "Revision", "CreatedAt", "CreateKey", "UpdatedAt", "Rollout")
+	testObject[api.Service](t, "Revision", "CreatedAt", "CreateKey", "UpdatedAt", "Rollout", "Built", "ProgramRevision")
+	testObject[api.RolloutRules](t)
 	testObject[api.Instance](t, "Revision", "CreatedAt", "CreateKey", "RetiredAt", "Node", "Generation", "Previous", "DataNode", "Ending", "ServiceRevision", "Unfit", "Observed")
 	testObject[api.Fleet](t, "Revision", "CreatedAt", "CreateKey", "UpdatedAt")
 	testObject[api.Route](t, "Revision", "CreatedAt", "CreateKey", "UpdatedAt")

@@ -1,9 +1,9 @@
 package api
 
-// The answers of Terraform's provider registry and network mirror protocols. Their form
-// is Terraform's, so that it does not follow the customs of the rest.
+// The answers of Terraform's provider registry and network mirror protocols. Terraform defines
+// their form.
 
-// Where they are, on every server.
+// The paths of these protocols, on every server.
 const (
 	RegistryProviders = "/terraform/providers/v1/"
 	RegistryFiles     = "/terraform/files/"
@@ -13,6 +13,7 @@ const (
 // RegistryServices answers GET /.well-known/terraform.json.
 type RegistryServices struct {
 	Providers string `json:"providers.v1"`
+	Modules   string `json:"modules.v1,omitempty"`
 }
 
 // RegistryVersions lists the versions of the provider that a server has.
@@ -27,13 +28,13 @@ type RegistryVersion struct {
 	Platforms []RegistryPlatform `json:"platforms"`
 }
 
-// RegistryPlatform is what a package runs on, in Go's words.
+// RegistryPlatform is what a package runs on, by Go's names.
 type RegistryPlatform struct {
 	OS   string `json:"os"`
 	Arch string `json:"arch"`
 }
 
-// RegistryPackage says where one package is, and how to check it.
+// RegistryPackage says where a package is and how to check it.
 type RegistryPackage struct {
 	Protocols    []string            `json:"protocols"`
 	OS           string              `json:"os"`
@@ -62,7 +63,7 @@ type MirrorVersions struct {
 	Versions map[string]MirrorVersion `json:"versions"`
 }
 
-// MirrorVersion is one of them; Terraform has it say nothing.
+// MirrorVersion is one version of a mirror. Terraform wants it to be empty.
 type MirrorVersion struct{}
 
 // MirrorArchives are the packages of one version, by platform: "linux_amd64".
@@ -70,7 +71,7 @@ type MirrorArchives struct {
 	Archives map[string]MirrorArchive `json:"archives"`
 }
 
-// MirrorArchive is one package and what it may be told by.
+// MirrorArchive is one package and the hashes by which Terraform knows it.
 type MirrorArchive struct {
 	URL    string   `json:"url"`
 	Hashes []string `json:"hashes"`

@@ -12,10 +12,10 @@ const (
 	HeaderIndex = "X-Tenement-Index"
 	// HeaderKey carries the key of a PUT that only creates: see [Service.CreateKey].
 	HeaderKey = "Idempotency-Key"
-	// HeaderStale is "true" on what a node that has lost the leader read: it may be old.
+	// HeaderStale is "true" on an answer that may be old: the node has lost the leader.
 	HeaderStale = "X-Tenement-Stale"
-	// HeaderAsOf says, beside HeaderStale, since when the node has heard of no change, as
-	// RFC 3339 writes it; absent if it has known no leader since it started.
+	// HeaderAsOf, beside HeaderStale, is when the node last heard of a change, in the format of RFC
+	// 3339. It is absent if the node has known no leader since it started.
 	HeaderAsOf = "X-Tenement-As-Of"
 	// ProblemType is the media type of an error's body; see [Problem].
 	ProblemType = "application/problem+json"
@@ -26,8 +26,8 @@ const (
 type SpawnRequest struct {
 	Process string `json:"process"` // the service
 	ID      string `json:"id"`
-	// Fresh has a new instance start without the data that an earlier one of its name has left,
-	// which stay on disk. There must be no instance of that name.
+	// Fresh makes a new instance start without the data of an earlier one of its name, which stay
+	// on disk. There must be no instance of that name.
 	Fresh bool `json:"fresh,omitempty"`
 }
 
@@ -36,9 +36,9 @@ type WeightRequest struct {
 	Weight *int `json:"weight"` // required
 }
 
-// DeployRequest is the body of POST /api/deploy: run instance Version of service Process,
-// answer once it is healthy, and give it Weight only then: a version that never becomes
-// healthy never meets weighted traffic.
+// DeployRequest is the body of POST /api/deploy: run instance Version of service Process, give it
+// Weight once it is healthy, and answer then. So a version that never becomes healthy gets no
+// weighted traffic.
 type DeployRequest struct {
 	Process string `json:"process"`
 	Version string `json:"version"`
@@ -56,9 +56,9 @@ type RouteRequest struct {
 	To      string `json:"to"`
 }
 
-// RoutesRequest is the body of POST /api/routes: it makes, changes and removes stored routes
-// in one step, all of them or none. So hosts and paths can change hands while no request is
-// refused. To send it again changes nothing.
+// RoutesRequest is the body of POST /api/routes. It makes, changes and removes stored routes in one
+// step, all of them or none: a host or path can move between routes without a refused request.
+// Sending it again changes nothing.
 type RoutesRequest struct {
 	Put    []RoutePut    `json:"put,omitempty"`
 	Delete []RouteDelete `json:"delete,omitempty"`
@@ -67,12 +67,12 @@ type RoutesRequest struct {
 // RoutePut makes or changes a route as PUT /api/routes/{name} does.
 type RoutePut struct {
 	Route Route `json:"route"`
-	// IfMatch, where set, must be the current revision, 0 for "does not exist"; a route that is
-	// as wanted already may have another.
+	// IfMatch, if set, must be the current revision, 0 for a route that does not exist. A route
+	// that is already as wanted may have another revision.
 	IfMatch *uint64 `json:"if_match,omitempty"`
 }
 
-// RouteDelete removes a route. One that is gone is removed.
+// RouteDelete removes a route. It is no error if there is none.
 type RouteDelete struct {
 	Name    string  `json:"name"`
 	IfMatch *uint64 `json:"if_match,omitempty"`
@@ -117,19 +117,19 @@ type TokenRequest struct {
 	ExpiresIn   Duration  `json:"expires_in,omitempty"` // instead of ExpiresAt
 }
 
-// TokenPut is the body of PUT /api/tokens/{id}: a token of a secret that the server does
-// not know, or other rights for one that it has.
+// TokenPut is the body of PUT /api/tokens/{id}. It makes a token of a secret that the server does
+// not learn, or changes the rights of a token.
 type TokenPut struct {
 	Role        Role      `json:"role,omitempty"` // default: tenant when Tenant is set, else admin
 	Tenant      string    `json:"tenant,omitempty"`
 	Description string    `json:"description,omitempty"`
 	ExpiresAt   time.Time `json:"expires_at,omitzero"`  // zero, and ExpiresIn zero: never
 	ExpiresIn   Duration  `json:"expires_in,omitempty"` // instead of ExpiresAt
-	// SHA256 is that of the secret, which [ParseSecret] tells; required of a new token.
+	// SHA256 is the hash of the secret, as [ParseSecret] returns it. A new token needs it.
 	SHA256 []byte `json:"sha256,omitempty"`
 }
 
-// CreatedToken answers POST /api/tokens: the one time that the secret is told.
+// CreatedToken answers POST /api/tokens. No other answer has the secret.
 type CreatedToken struct {
 	Token
 	Secret string `json:"secret"`
@@ -141,7 +141,7 @@ type QuotaMethod string
 // The quota methods.
 const (
 	QuotaByProject QuotaMethod = "project" // by the file system that the data directory is on
-	QuotaByImage   QuotaMethod = "image"   // by a file system of its own, which is in a file
+	QuotaByImage   QuotaMethod = "image"   // by a file system in an image file
 )
 
 // Storage answers GET /api/instances/{service:id}/storage.
@@ -151,48 +151,51 @@ type Storage struct {
 	Path    string `json:"path"`
 	Used    Size   `json:"used"`
 	Quota   Size   `json:"quota,omitempty"` // 0: none
-	// Enforced says how writes beyond Quota are made to fail; empty: they are not.
+	// Enforced says what makes writes beyond Quota fail; empty: nothing does.
 	Enforced QuotaMethod `json:"enforced,omitempty"`
 	Over     bool        `json:"over"` // Used exceeds Quota
 	Persist  bool        `json:"persist"`
-	Node     string      `json:"node,omitempty"` // its id, where several were asked
+	Node     string      `json:"node,omitempty"` // its id, if several nodes answer
+	// Replica is the newest picture on other servers.
+	Replica *Replica `json:"replica,omitempty"`
+	// ReplicaAge is for how long the data may have had changes that no replica has.
+	ReplicaAge Duration `json:"replica_age,omitempty"`
 }
 
-// Leftover is a file or directory of a node that belongs to no instance there, as GET
-// /api/storage/leftovers lists them. POST /api/storage/gc removes those it is given.
+// Leftover is a file or directory of a node that belongs to no instance there. GET
+// /api/storage/leftovers lists them, POST /api/storage/gc removes the given ones.
 type Leftover struct {
 	Node   string `json:"node"` // its id
 	Path   string `json:"path"` // relative to the node's data directory
 	Reason string `json:"reason"`
 	Size   Size   `json:"size"` // on disk
-	// ChangedAt is when anything in it was changed last.
+	// ChangedAt is when something in it changed last.
 	ChangedAt time.Time `json:"changed_at,omitzero"`
 	// Instance is the service:id whose data or snapshots they are, or were.
 	Instance string `json:"instance,omitempty"`
-	// Precious says that it may be the only copy of what an instance has stored, which goes
-	// on without it.
+	// Precious says that it may be the only copy of an instance's data. The instance runs without it.
 	Precious bool `json:"precious,omitempty"`
 }
 
-// StorageGC is the body of POST /api/storage/gc: what to remove. What is no longer a
-// leftover stays.
+// StorageGC is the body of POST /api/storage/gc: what to remove. An entry that is no leftover any more
+// stays.
 type StorageGC struct {
 	Leftovers []Leftover `json:"leftovers"`
 }
 
-// Adoptable reports whether an instance could go on with it, see [DataAdoption].
+// Adoptable reports whether an instance can take it back, see [DataAdoption].
 func (l *Leftover) Adoptable() bool {
 	return l.Precious && l.Instance != "" && strings.HasPrefix(l.Path, strings.Replace(l.Instance, ":", "/", 1))
 }
 
-// DataAdoption is the body of POST /api/instances/{service:id}/adopt: have the instance go on with
-// data of its name that are a [Leftover] of a node. What it has now becomes one.
+// DataAdoption is the body of POST /api/instances/{service:id}/adopt: the instance takes back data
+// of its name that are a [Leftover] of a node. Its present data become a leftover.
 type DataAdoption struct {
 	Node string `json:"node"` // its id or name
 	Path string `json:"path"` // as the leftover's
 }
 
-// DataSnapshot is a copy of an instance's data, kept on the node that it was on.
+// DataSnapshot is a copy of an instance's data, on the node that the instance was on.
 type DataSnapshot struct {
 	Service   string    `json:"service"`
 	ID        string    `json:"id"`
@@ -207,10 +210,10 @@ type DataSnapshotRequest struct {
 	Name string `json:"name,omitempty"` // default: the time, as 20060102-150405
 }
 
-// UpgradeRequest is the body of POST /api/upgrade: the serving ten hands its listeners to
-// a new process of the program at Path and leaves; no instance is restarted.
+// UpgradeRequest is the body of POST /api/upgrade: the server hands its listeners to a new process
+// of the program at Path and ends. No instance restarts.
 type UpgradeRequest struct {
-	Path string `json:"path,omitempty"` // absolute; empty: the path ten was started from
+	Path string `json:"path,omitempty"` // absolute; empty: the program that the server was started from
 }
 
 // UpgradeResult answers POST /api/upgrade once the successor serves.

@@ -10,14 +10,14 @@ import (
 	"unicode/utf8"
 )
 
-// Route sends requests for its hosts and paths to its backends, by weight. It comes before
-// the hosts that services and instances have by themselves.
+// Route sends requests for its hosts and paths to its backends, by weight. It comes before the default
+// routes of services and instances.
 type Route struct {
 	Name string `json:"name"`
 	// Hosts are whole DNS names. Without any, Paths are those of the node's own domain.
 	Hosts []string `json:"hosts,omitempty"`
-	// Paths are prefixes of whole segments, the longest of which wins; none is all paths.
-	// They reach the backend unchanged.
+	// Paths are prefixes of whole segments. The longest match wins. None means all paths. Requests
+	// reach the backend with their whole path.
 	Paths    []string  `json:"paths,omitempty"`
 	Backends []Backend `json:"backends,omitempty"`
 	Mode     RouteMode `json:"mode"`
@@ -31,8 +31,8 @@ type Route struct {
 	CreateKey string    `json:"create_key,omitempty"` // see [Service]
 }
 
-// Backend is what a route leads to: one instance, a fleet, or with neither all of a
-// service by its own weights. It need not exist yet.
+// Backend is what a route leads to: one instance, a fleet, or, with neither, all instances of a
+// service by their own weights. It need not exist yet.
 type Backend struct {
 	Service  string `json:"service"`
 	Instance string `json:"instance,omitempty"`
@@ -46,15 +46,15 @@ type RouteMode string
 
 // The modes of a route.
 const (
-	RouteLive        RouteMode = "live"        // they go to the backends
-	RoutePause       RouteMode = "pause"       // they are held, within bounds, until the mode is another
-	RouteMaintenance RouteMode = "maintenance" // they are answered with 503 and the message
+	RouteLive        RouteMode = "live"        // it sends them to the backends
+	RoutePause       RouteMode = "pause"       // it holds them, within bounds, until the mode changes
+	RouteMaintenance RouteMode = "maintenance" // it answers them with 503 and the message
 )
 
 // RouteModes lists every mode.
 func RouteModes() []RouteMode { return []RouteMode{RouteLive, RoutePause, RouteMaintenance} }
 
-// RouteStatus is a route and what becomes of its requests now.
+// RouteStatus is a route and where its requests go now.
 type RouteStatus struct {
 	Route
 	// Effective has an entry for each of Backends, in their order.
@@ -68,8 +68,8 @@ type BackendStatus struct {
 	Share float64 `json:"share"`
 	// Reason says why Share is 0; empty when it is not.
 	Reason string `json:"reason,omitempty"`
-	// EndsAt is when it ends, should the route still lead to it then: it was deleted, and
-	// serves on for that alone. Zero for what was not deleted.
+	// EndsAt is when a deleted backend ends, if the route still leads to it then: it runs on for
+	// this route only. It is zero for a backend that was not deleted.
 	EndsAt time.Time `json:"ends_at,omitzero"`
 }
 
@@ -99,8 +99,7 @@ func (r *Route) SetDefaults() {
 // SetDefaults fills every unset field with its default.
 func (b *Backend) SetDefaults() {
 	if b.Weight == nil {
-		w := DefaultWeight
-		b.Weight = &w
+		b.Weight = new(DefaultWeight)
 	}
 }
 
@@ -150,7 +149,7 @@ func (r *Route) checkBackends(c *fieldChecks) {
 	}
 }
 
-// listed checks that a list is not too long and has nothing twice.
+// listed checks that a list is not too long and has no entry twice.
 func listed(c *fieldChecks, field string, list []string, most int) {
 	check(c, len(list) <= most, field, len(list), "at most "+strconv.Itoa(most))
 	for i, s := range list {
@@ -158,8 +157,8 @@ func listed(c *fieldChecks, field string, list []string, most int) {
 	}
 }
 
-// validHost reports whether s is a DNS name as requests are compared with: lower case, of
-// several labels, the last of which is no number, as an IP address has it.
+// validHost reports whether s is a DNS name as the proxy compares it: in lower case, of several
+// labels, the last of which is no number. An IP address is none.
 func validHost(s string) bool {
 	if len(s) > maxHost || !strings.Contains(s, ".") {
 		return false
@@ -176,7 +175,7 @@ func validHost(s string) bool {
 	return err != nil && ipErr != nil
 }
 
-// validPath reports whether s is a path in the one form that it may be written in.
+// validPath reports whether s is a path in its canonical form.
 func validPath(s string) bool {
 	if s == "/" {
 		return true
@@ -193,13 +192,12 @@ func validPath(s string) bool {
 	return true
 }
 
-// readable reports whether s is text of lines.
+// readable reports whether s is text without control characters other than line ends.
 func readable(s string) bool {
 	return utf8.ValidString(s) && !strings.ContainsFunc(s, func(r rune) bool { return unicode.IsControl(r) && r != '\n' })
 }
 
-// ReservedPath reports whether a path of a node's own domain is the node's, whatever routes
-// there are.
+// ReservedPath reports whether the node itself always serves a path of its own domain.
 func ReservedPath(path string) bool {
 	for _, own := range [...]string{"/api", "/metrics", "/health", "/terraform", "/.well-known"} {
 		if rest, ok := strings.CutPrefix(path, own); ok && (rest == "" || rest[0] == '/') {
@@ -255,12 +253,7 @@ func (b *Backend) String() string {
 }
 
 // EffectiveWeight returns Weight or its default.
-func (b *Backend) EffectiveWeight() int {
-	if b.Weight == nil {
-		return DefaultWeight
-	}
-	return *b.Weight
-}
+func (b *Backend) EffectiveWeight() int { return effectiveWeight(b.Weight) }
 
 // Equal reports whether two backends are the same specification.
 func (b *Backend) Equal(o *Backend) bool {
@@ -270,9 +263,6 @@ func (b *Backend) Equal(o *Backend) bool {
 // Clone returns a deep copy.
 func (b *Backend) Clone() *Backend {
 	c := *b
-	if b.Weight != nil {
-		w := *b.Weight
-		c.Weight = &w
-	}
+	c.Weight = copied(b.Weight)
 	return &c
 }

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/url"
@@ -11,7 +12,7 @@ import (
 	"time"
 )
 
-// RestartPolicy says when an instance whose program ended is started again.
+// RestartPolicy says when an instance starts again after its program has ended.
 type RestartPolicy string
 
 // The restart policies.
@@ -26,13 +27,13 @@ func RestartPolicies() []RestartPolicy {
 	return []RestartPolicy{RestartAlways, RestartOnFailure, RestartNever}
 }
 
-// Source says who declared an object, and so who may take it away.
+// Source says who declared an object, and so who may remove it.
 type Source string
 
 // The sources.
 const (
 	SourceAPI     Source = "api"     // a client of the HTTP API
-	SourceFile    Source = "file"    // tenement.toml; gone from the file means removed
+	SourceFile    Source = "file"    // tenement.toml: it is removed with its entry there
 	SourceRequest Source = "request" // created by the first request for its host
 	SourceFleet   Source = "fleet"   // a member of a fleet, made and removed with its replicas
 )
@@ -65,21 +66,39 @@ type Service struct {
 	Args    []string          `json:"args"`
 	Workdir string            `json:"workdir,omitempty"`
 	Env     map[string]string `json:"env,omitempty"`
-	// SecretEnv names the variables of Env whose values nobody but the programs is told,
-	// see [Service.Redacted].
+	// SecretEnv names the variables of Env whose values only the programs see, see [Service.Redacted].
 	SecretEnv []string `json:"secret_env,omitempty"`
+	// Bundle is the digest of the files that its programs run from. A write without it keeps the
+	// stored one; [BundleNone] removes it.
+	Bundle string `json:"bundle,omitempty"`
+	// Build is a shell line that one server runs in the bundle before any program starts from it.
+	Build string `json:"build,omitempty"`
+	// Built is the digest of the files that Build has left. The cluster sets it.
+	Built string `json:"built,omitempty"`
+	// Migrate is a shell line that adapts an instance's data before a new revision starts on them.
+	Migrate string `json:"migrate,omitempty"`
+	// RolloutRules say how a new revision reaches the instances; null takes the defaults.
+	RolloutRules *RolloutRules `json:"rollout_rules,omitempty"`
+	// Jobs are commands that run beside its programs, by name.
+	Jobs map[string]Job `json:"jobs,omitempty"`
 	// Socket is the path of a unix socket on which the program listens instead of
 	// PORT; empty means {data_dir}'s own socket path, see SOCKET_PATH.
 	Socket string `json:"socket,omitempty"`
+	// Port is the TCP port that its programs get as PORT; 0 gives each start a free one. A node
+	// holds at most one instance with that port, of whichever service.
+	Port int `json:"port,omitempty"`
 	// Health is the HTTP path whose 200 means healthy; empty checks that it accepts connections.
 	Health         string    `json:"health,omitempty"`
 	HealthInterval Duration  `json:"health_interval"`
 	Isolation      Isolation `json:"isolation"`
-	// IsolationFallbacks are the levels that take its place, in order of preference, on a
-	// node where Isolation does not work. None: that is an error.
+	// IsolationFallbacks are the levels to use on a node where Isolation does not work, in order of
+	// preference. Without any it is an error.
 	IsolationFallbacks []Isolation `json:"isolation_fallbacks,omitempty"`
-	// Mounts are further paths of the node that its programs see, at other levels than process.
+	// Mounts are further paths of the node that its programs see. At the level process they see all.
 	Mounts []Mount `json:"mounts,omitempty"`
+	// Writable names the folders below the working directory that hold data. Each instance has its
+	// own in its data directory, filled once from the working directory.
+	Writable []string `json:"writable,omitempty"`
 	// Network is the network that its programs are on; empty means host.
 	Network Network `json:"network,omitempty"`
 	// IdleTimeout puts an instance to sleep after that long without an open request; 0 never.
@@ -90,8 +109,8 @@ type Service struct {
 	// StopTimeout is the grace between SIGTERM and SIGKILL.
 	StopTimeout Duration      `json:"stop_timeout"`
 	Restart     RestartPolicy `json:"restart"`
-	// MaxRestarts within RestartWindow are allowed; one more and the instance is failed.
-	// -1 allows none (0 is unset).
+	// MaxRestarts is how many restarts are allowed within RestartWindow. After one more the
+	// instance has failed. -1 allows none; 0 is unset.
 	MaxRestarts   int      `json:"max_restarts"`
 	RestartWindow Duration `json:"restart_window"`
 	BackoffBase   Duration `json:"backoff_base"`
@@ -107,10 +126,14 @@ type Service struct {
 	StorageQuota     Size  `json:"storage_quota,omitempty"`
 	StorageQuotaSoft bool  `json:"storage_quota_soft,omitempty"`
 	StoragePersist   *bool `json:"storage_persist,omitempty"` // default true
+	// StorageReplicas is how many other servers keep a picture of each instance's data.
+	StorageReplicas int `json:"storage_replicas,omitempty"`
+	// StorageReplicateEvery is the time between two pictures of an instance that is awake; 0 means 5m.
+	StorageReplicateEvery Duration `json:"storage_replicate_every,omitempty"`
 
 	Kernel string `json:"kernel,omitempty"` // microVM
-	// Rootfs is what the program sees as /: for a microVM an image, else a directory of the
-	// node, instead of the node's own system directories.
+	// Rootfs is what the program sees as /: an image for a microVM, else a directory of the node.
+	// Without it the program sees the node's own system directories.
 	Rootfs    string `json:"rootfs,omitempty"`
 	Memory    Size   `json:"memory,omitempty"` // microVM
 	VCPUs     int    `json:"vcpus,omitempty"`
@@ -120,39 +143,39 @@ type Service struct {
 	SpawnOnRequest bool `json:"spawn_on_request"`
 	MaxInstances   int  `json:"max_instances"`
 
-	// Placement says which nodes may run its instances, and which do so best.
+	// Placement says which nodes may run its instances, and which are best.
 	Placement *PlacementRules `json:"placement,omitempty"`
-	// OnDisconnect says what becomes of its instances on a node that is cut off; empty means
-	// replace.
+	// OnDisconnect says what happens to its instances on a node that is cut off; empty means replace.
 	OnDisconnect OnDisconnect `json:"on_disconnect,omitempty"`
 
 	Source Source `json:"source"`
 	// SourceNode is the id of the node whose file declared it, for SourceFile.
 	SourceNode string `json:"source_node,omitempty"`
-	// Revision is the state's index of the last change: unique, growing, the ETag of the
-	// object. CreatedAt and UpdatedAt come with the command that wrote them. All are
-	// set by the cluster and ignored on input.
+	// Revision is the state's index of the last change: it is unique, grows, and is the object's
+	// ETag. The cluster sets Revision, CreatedAt and UpdatedAt, and ignores them on input.
 	Revision  uint64    `json:"revision,omitempty"`
 	CreatedAt time.Time `json:"created_at,omitzero"`
 	UpdatedAt time.Time `json:"updated_at,omitzero"`
-	// CreateKey is the Idempotency-Key of the request that created it, if it had one: the
-	// same request made again finds its own work by it. Set by the cluster.
+	// CreateKey is the Idempotency-Key of the request that created it. By the key a repeated
+	// request finds what it has already done. The cluster sets it.
 	CreateKey string `json:"create_key,omitempty"`
-	// Rollout is how far the last change has reached the instances; null when it is done.
+	// ProgramRevision is the Revision that first declared what its programs are started from. It
+	// falls when the service goes back. The cluster sets it; read it with [Service.Program].
+	ProgramRevision uint64 `json:"program_revision,omitempty"`
+	// Rollout is how far the last change has reached the instances; null when it has reached all.
 	// The leader writes it, and leaves Revision alone.
 	Rollout *Rollout `json:"rollout,omitempty"`
 }
 
-// SetDefaults fills every unset field with its default and brings Command and Args into
-// their canonical form: Args is never null. A Command that can't be split stays as it
-// is, for Validate to report.
+// SetDefaults fills every unset field with its default, and splits Command if Args is null. A
+// Command that can't be split stays as it is, for Validate to report.
 func (s *Service) SetDefaults() {
 	if s.Args == nil {
 		if words, err := SplitWords(s.Command); err == nil && len(words) > 0 {
 			s.Command, s.Args = words[0], words[1:]
 		}
 	}
-	s.SecretEnv = slices.Compact(slices.Sorted(slices.Values(s.SecretEnv))) // the caller's stays as it is
+	s.SecretEnv = slices.Compact(slices.Sorted(slices.Values(s.SecretEnv))) // a new list: the caller keeps its own
 	setDefault(&s.Isolation, DefaultIsolation)
 	setDefault(&s.HealthInterval, DefaultHealthInterval)
 	setDefault(&s.StartupTimeout, DefaultStartupTimeout)
@@ -169,7 +192,10 @@ func (s *Service) SetDefaults() {
 		s.Placement = nil
 	}
 	if s.OnDisconnect == DisconnectReplace {
-		s.OnDisconnect = "" // what older members of the cluster understand
+		s.OnDisconnect = "" // older members of the cluster do not know "replace"
+	}
+	if s.StorageReplicateEvery == DefaultReplicateEvery {
+		s.StorageReplicateEvery = 0 // older members of the cluster do not know the field
 	}
 	if len(s.IsolationFallbacks) == 0 {
 		s.IsolationFallbacks = nil
@@ -177,13 +203,29 @@ func (s *Service) SetDefaults() {
 	if len(s.Mounts) == 0 {
 		s.Mounts = nil
 	}
+	if len(s.Writable) == 0 {
+		s.Writable = nil
+	}
+	if s.RolloutRules.Equal(nil) {
+		s.RolloutRules = nil
+	}
+	if len(s.Jobs) == 0 {
+		s.Jobs = nil
+	}
 	if s.Network == NetworkHost {
 		s.Network = ""
 	}
 	if s.StoragePersist == nil {
-		yes := true
-		s.StoragePersist = &yes
+		s.StoragePersist = new(true)
 	}
+}
+
+// copied returns a pointer to a copy of what p points to; nil for nil.
+func copied[T any](p *T) *T {
+	if p == nil {
+		return nil
+	}
+	return new(*p)
 }
 
 func setDefault[T comparable](p *T, v T) {
@@ -193,8 +235,8 @@ func setDefault[T comparable](p *T, v T) {
 	}
 }
 
-// Validate checks a service after SetDefaults. Every broken rule is one entry of the
-// returned FieldErrors.
+// Validate checks a service after SetDefaults. It returns FieldErrors with an entry for each broken
+// rule.
 func (s *Service) Validate() error {
 	var c fieldChecks
 	c.name("name", s.Name)
@@ -214,13 +256,23 @@ func (s *Service) Validate() error {
 	check(&c, !hasNUL(s.Socket), "socket", s.Socket, "a path without NUL bytes")
 	check(&c, validHealth(s.Health), "health", s.Health, "an HTTP path that starts with /")
 	s.validateIsolation(&c)
+	s.validateWritable(&c)
+	s.validatePort(&c)
 	check(&c, slices.Contains(RestartPolicies(), s.Restart), "restart", s.Restart, oneOf[RestartPolicy](RestartPolicies()))
 	check(&c, slices.Contains(Sources(), s.Source), "source", s.Source, oneOf[Source](Sources()))
 	check(&c, slices.Contains(OnDisconnects(), s.Disconnect()), "on_disconnect", s.OnDisconnect, oneOf[OnDisconnect](OnDisconnects()))
 	s.Placement.check(&c)
+	s.validateDeploy(&c)
+	validateJobs(&c, s.Jobs)
 	s.validateTimes(&c)
 	s.validateAmounts(&c)
+	s.validateReplicas(&c)
 	return c.err()
+}
+
+func (s *Service) validatePort(c *fieldChecks) {
+	check(c, s.Port >= 0 && s.Port <= 65535, "port", s.Port, "1 to 65535, or 0 for a free port at each start")
+	check(c, s.Port == 0 || s.Network != NetworkNone, "port", s.Port, `no port with network = "none": nothing could reach it`)
 }
 
 func (s *Service) validateTimes(c *fieldChecks) {
@@ -257,11 +309,11 @@ func (s *Service) validateAmounts(c *fieldChecks) {
 	check(c, s.MaxInstances >= 1 && s.MaxInstances <= 1_000_000, "max_instances", s.MaxInstances, "1 to 1000000")
 }
 
-// Equal reports whether two services are the same specification: every field that a
-// user may write, whatever their Revision and times.
+// Equal reports whether two services are the same specification: whether all fields that users
+// write are equal.
 func (s *Service) Equal(o *Service) bool {
-	// What has to be compared by meaning first: the rest needs copies.
-	if !maps.Equal(s.Env, o.Env) || !slices.Equal(s.Args, o.Args) || s.Persist() != o.Persist() {
+	// First the fields that are compared by meaning. The rest needs copies.
+	if !maps.Equal(s.Env, o.Env) || !slices.Equal(s.Args, o.Args) || !slices.Equal(s.Writable, o.Writable) || s.Persist() != o.Persist() {
 		return false
 	}
 	if !slices.Equal(s.SecretEnv, o.SecretEnv) || !s.Placement.Equal(o.Placement) || s.Disconnect() != o.Disconnect() {
@@ -270,12 +322,17 @@ func (s *Service) Equal(o *Service) bool {
 	if !slices.Equal(s.Levels(), o.Levels()) || !slices.Equal(s.Mounts, o.Mounts) || s.NetworkOrHost() != o.NetworkOrHost() {
 		return false
 	}
+	if !s.RolloutRules.Equal(o.RolloutRules) || !maps.Equal(s.Jobs, o.Jobs) {
+		return false
+	}
 	a, b := *s, *o
+	a.Built, b.Built, a.ProgramRevision, b.ProgramRevision = "", "", 0, 0
+	a.RolloutRules, b.RolloutRules, a.Jobs, b.Jobs = nil, nil, nil, nil
 	a.Revision, b.Revision = 0, 0
 	a.CreatedAt, b.CreatedAt = time.Time{}, time.Time{}
 	a.UpdatedAt, b.UpdatedAt = time.Time{}, time.Time{}
 	a.CreateKey, b.CreateKey = "", ""
-	a.Rollout, b.Rollout = nil, nil
+	a.Rollout, b.Rollout, a.Writable, b.Writable = nil, nil, nil, nil
 	a.Env, b.Env, a.Args, b.Args, a.StoragePersist, b.StoragePersist = nil, nil, nil, nil, nil, nil
 	a.SecretEnv, b.SecretEnv, a.Placement, b.Placement, a.OnDisconnect, b.OnDisconnect = nil, nil, nil, nil, "", ""
 	a.IsolationFallbacks, b.IsolationFallbacks, a.Mounts, b.Mounts, a.Network, b.Network = nil, nil, nil, nil, "", ""
@@ -287,22 +344,16 @@ func (s *Service) Clone() *Service {
 	c := *s
 	c.Args = slices.Clone(s.Args)
 	c.Env = maps.Clone(s.Env)
+	c.Writable = slices.Clone(s.Writable)
 	c.SecretEnv = slices.Clone(s.SecretEnv)
 	c.IsolationFallbacks, c.Mounts = slices.Clone(s.IsolationFallbacks), slices.Clone(s.Mounts)
-	if s.StoragePersist != nil {
-		v := *s.StoragePersist
-		c.StoragePersist = &v
-	}
-	c.Placement = s.Placement.Clone()
-	if s.Rollout != nil {
-		r := *s.Rollout
-		c.Rollout = &r
-	}
+	c.StoragePersist, c.Rollout = copied(s.StoragePersist), copied(s.Rollout)
+	c.Placement, c.RolloutRules, c.Jobs = s.Placement.Clone(), s.RolloutRules.Clone(), maps.Clone(s.Jobs)
 	return &c
 }
 
-// Redacted returns the service as it is shown: Env without the values of SecretEnv. It is
-// s itself if there are none.
+// Redacted returns the service as answers show it: without the variables of SecretEnv. Without any it
+// returns s itself.
 func (s *Service) Redacted() *Service {
 	if len(s.SecretEnv) == 0 {
 		return s
@@ -315,8 +366,8 @@ func (s *Service) Redacted() *Service {
 	return &c
 }
 
-// KeepSecrets undoes [Service.Redacted]: a variable that is named in SecretEnv and is not
-// in Env gets the value that it has in old, if any.
+// KeepSecrets undoes [Service.Redacted]: a variable of SecretEnv that is missing in Env gets its
+// value in old, if it has one.
 func (s *Service) KeepSecrets(old *Service) {
 	for _, k := range s.SecretEnv {
 		value, ok := old.Env[k]
@@ -331,19 +382,13 @@ func (s *Service) KeepSecrets(old *Service) {
 }
 
 // Disconnect returns OnDisconnect or its default.
-func (s *Service) Disconnect() OnDisconnect {
-	if s.OnDisconnect == "" {
-		return DisconnectReplace
-	}
-	return s.OnDisconnect
-}
+func (s *Service) Disconnect() OnDisconnect { return cmp.Or(s.OnDisconnect, DisconnectReplace) }
 
-// Persist reports whether an instance's data stays when it is stopped: StoragePersist
-// or its default.
+// Persist returns StoragePersist or its default: whether an instance's data stay when it is stopped.
 func (s *Service) Persist() bool { return s.StoragePersist == nil || *s.StoragePersist }
 
 // Expand replaces the placeholders {name} {id} {data_dir} {port} {socket} in text.
-// Any other brace stays as it is.
+// It leaves all other braces.
 func Expand(text string, ref Ref, dataDir string, port int, socket string) string {
 	if !strings.Contains(text, "{") {
 		return text
@@ -364,14 +409,14 @@ func validHealth(p string) bool {
 	return err == nil && p[0] == '/' && !strings.ContainsFunc(p, func(r rune) bool { return r <= ' ' || r == 0x7f })
 }
 
-// durationRange reads "a duration from MIN to MAX".
+// durationRange prints as "a duration from MIN to MAX".
 type durationRange struct{ min, max Duration }
 
 func (r durationRange) String() string {
 	return "a duration from " + r.min.String() + " to " + r.max.String()
 }
 
-// oneOf reads `one of "a", "b"`.
+// oneOf prints as `one of "a", "b"`.
 type oneOf[T ~string] []T
 
 func (all oneOf[T]) String() string {

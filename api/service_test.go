@@ -65,3 +65,42 @@ func TestSecretEnvDefaults(t *testing.T) {
 		t.Errorf("got %q of none", s.SecretEnv)
 	}
 }
+
+func TestWritableAndPort(t *testing.T) {
+	plain := api.Service{Name: "web", Command: "app"}
+	plain.SetDefaults()
+	for _, tt := range []struct {
+		writable []string
+		port     int
+		network  api.Network
+		refused  string
+	}{
+		{writable: []string{"media", "media2", ".next/cache"}},
+		{port: 5432},
+		{port: -1, refused: "port"},
+		{port: 65536, refused: "port"},
+		{port: 5432, network: api.NetworkNone, refused: "port"},
+		{writable: []string{""}, refused: "writable"},
+		{writable: []string{"."}, refused: "writable"},
+		{writable: []string{"/srv"}, refused: "writable"},
+		{writable: []string{"a/../../b"}, refused: "writable"},
+		{writable: []string{"a\x00"}, refused: "writable"},
+		{writable: []string{"a", "a"}, refused: "writable"},
+		{writable: []string{"a", "a/b"}, refused: "writable"},
+		{writable: []string{"a/b", "a"}, refused: "writable"},
+		{writable: make([]string, 33), refused: "writable"},
+	} {
+		s := plain
+		s.Writable, s.Port, s.Network = tt.writable, tt.port, tt.network
+		got := ""
+		for _, fe := range api.FieldsOf(s.Validate()) {
+			got += fe.Field
+		}
+		if got != tt.refused {
+			t.Errorf("%+v: got %v", tt, s.Validate())
+		}
+		if s.SameProgram(&plain) {
+			t.Errorf("%+v: the change would start no rollout", tt)
+		}
+	}
+}

@@ -8,7 +8,7 @@ type RouteResult struct {
 	To   *Instance `json:"to"`
 }
 
-// Telemetry answers GET /api/telemetry: this node in figures.
+// Telemetry answers GET /api/telemetry with the figures of the node.
 type Telemetry struct {
 	Node       string        `json:"node"` // its id
 	Version    string        `json:"version,omitempty"`
@@ -30,6 +30,9 @@ type TLSStatus struct {
 	Enabled      bool             `json:"enabled"`
 	Domain       string           `json:"domain,omitempty"`
 	Certificates []TLSCertificate `json:"certificates,omitempty"`
+	// HTTPPort and HTTPSPort are the settings port and tls_port.
+	HTTPPort  int `json:"http_port,omitempty"`
+	HTTPSPort int `json:"https_port,omitempty"`
 }
 
 // TLSCertificate is one certificate that the node serves.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -29,8 +30,7 @@ type Token struct {
 	ExpiresAt   time.Time `json:"expires_at,omitzero"` // zero: never
 	Revision    uint64    `json:"revision,omitempty"`
 	CreateKey   string    `json:"create_key,omitempty"` // see [Service]
-	// LastUsedAt is filled in answers, by the node that is asked, from what it saw since
-	// it started; it is never stored.
+	// LastUsedAt is when the answering node last saw the token since it started. It is never stored.
 	LastUsedAt time.Time `json:"last_used_at,omitzero"`
 }
 
@@ -71,7 +71,7 @@ func (t *Token) Clone() *Token {
 	return &c
 }
 
-// Redacted returns a copy fit for an API answer: without the hash.
+// Redacted returns a copy without the hash, for answers of the API.
 func (t *Token) Redacted() *Token {
 	c := *t
 	c.SHA256 = nil
@@ -79,13 +79,5 @@ func (t *Token) Redacted() *Token {
 }
 
 func validHex(s string, n int) bool {
-	if len(s) != n {
-		return false
-	}
-	for i := range len(s) {
-		if c := s[i]; (c < '0' || c > '9') && (c < 'a' || c > 'f') {
-			return false
-		}
-	}
-	return true
+	return len(s) == n && strings.Trim(s, "0123456789abcdef") == ""
 }

@@ -16,8 +16,8 @@ const (
 	secretLen    = len(secretPrefix) + 2*tokenIDBytes + 1 + 43
 )
 
-// NewSecret makes a credential from a source of random bytes, crypto/rand.Reader outside
-// of tests: the secret for its holder, and the id and SHA-256 that a [Token] stores.
+// NewSecret makes a credential: the secret for its holder, and the id and SHA-256 for a [Token].
+// Rand is a source of random bytes, crypto/rand.Reader outside of tests.
 func NewSecret(rand io.Reader) (secret, id string, hash [32]byte, err error) {
 	var b [tokenIDBytes + secretBytes]byte
 	if _, err := io.ReadFull(rand, b[:]); err != nil {
@@ -28,9 +28,9 @@ func NewSecret(rand io.Reader) (secret, id string, hash [32]byte, err error) {
 	return secret, id, sha256.Sum256([]byte(secret)), nil
 }
 
-// ParseSecret takes apart what a client presents: the id to look the [Token] up by and
-// the SHA-256, of the whole secret, to compare with it in constant time. Malformed text
-// is an *Error with CodeUnauthenticated that does not repeat it.
+// ParseSecret returns the id of the [Token] that a secret belongs to, and the SHA-256 of the whole
+// secret, to be compared in constant time. The error for malformed text is an *Error with
+// CodeUnauthenticated. It does not repeat the text.
 func ParseSecret(secret string) (id string, hash [32]byte, err error) {
 	bad := Errorf(CodeUnauthenticated, "token is not of the form ten_…")
 	if len(secret) != secretLen || !strings.HasPrefix(secret, secretPrefix) {
@@ -41,8 +41,8 @@ func ParseSecret(secret string) (id string, hash [32]byte, err error) {
 	if !validHex(id, 2*tokenIDBytes) || rest[0] != '_' {
 		return "", hash, bad
 	}
-	// Strict: 43 characters hold 2 bits more than 256, which must be zero, so that one
-	// credential has one text.
+	// 43 characters hold 2 bits more than 256. Strict wants them to be zero, so that a credential
+	// has only one text.
 	if raw, err := base64.RawURLEncoding.Strict().DecodeString(rest[1:]); err != nil || len(raw) != secretBytes {
 		return "", hash, bad
 	}

@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// Duration is a length of time whose text form is canonical: the largest units that
-// divide it, zero parts left out ("5m", "1h30s", "250ms", "0s"). Input may also be a
-// bare number of seconds, as tenement.toml has always allowed.
+// Duration is a length of time with a canonical text form: the largest units that divide it,
+// without zero parts ("5m", "1h30s", "250ms", "0s"). Input may also be a bare number of seconds.
 type Duration time.Duration
 
 // Seconds returns a Duration of n whole seconds.
@@ -30,7 +29,7 @@ func (d Duration) String() string {
 }
 
 // ParseDuration reads Go's duration syntax or a bare number of seconds ("300", "0.5").
-// Anything else, and what does not fit in 64 bits of nanoseconds, is a *FieldError.
+// The error for any other text, and for more than 64 bits of nanoseconds, is a *FieldError.
 func ParseDuration(s string) (Duration, error) {
 	if d, err := time.ParseDuration(s); err == nil {
 		return Duration(d), nil
@@ -68,8 +67,8 @@ func (d *Duration) UnmarshalJSON(b []byte) error {
 	return d.UnmarshalText([]byte(s))
 }
 
-// Size is a number of bytes whose text form is canonical: the largest binary unit that
-// divides it exactly ("512MiB", "1536KiB", "0B").
+// Size is a number of bytes with a canonical text form: in the largest binary unit that divides it
+// exactly ("512MiB", "1536KiB", "0B").
 type Size int64
 
 // Byte counts of the units that [Size] prints.
@@ -172,8 +171,8 @@ func scalar(b []byte) (string, error) {
 	}
 }
 
-// plainString returns the text of a JSON string of printable ASCII without escapes, as
-// every canonical form is; the state machine reads eight of them with each service.
+// plainString returns the text of a JSON string of printable ASCII without escapes, as all
+// canonical forms are. It saves time: the state machine reads eight of them with each service.
 func plainString(b []byte) (string, bool) {
 	if len(b) < 2 || b[0] != '"' || b[len(b)-1] != '"' {
 		return "", false

@@ -36,12 +36,7 @@ type rival struct {
 // benchCPU compares the CPU time that each proxy spends on a small GET over 64
 // keep-alive connections, all in front of the same backend.
 func benchCPU(ctx context.Context, b *bench) error {
-	dir, err := os.MkdirTemp("", "tb-")
-	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
-	}
-	defer os.RemoveAll(dir) //nolint:errcheck // best effort
-	backend, _, err := startBare("/", []string{b.app}, dir)
+	backend, _, err := startBare("/", []string{b.app}, b.dir)
 	if err != nil {
 		return err
 	}
@@ -53,8 +48,8 @@ func benchCPU(ctx context.Context, b *bench) error {
 			r.stop()
 		}
 	}()
-	for _, start := range []func(context.Context, *bench, string, string) (*rival, error){tenRival, nginxRival, caddyRival} {
-		r, err := start(ctx, b, dir, backend.addr)
+	for _, start := range []func(context.Context, *bench, string) (*rival, error){tenRival, nginxRival, caddyRival} {
+		r, err := start(ctx, b, backend.addr)
 		if errors.Is(err, exec.ErrNotFound) {
 			fmt.Printf("skipped: %v\n", err)
 			continue
@@ -102,7 +97,7 @@ func (b *bench) race(ctx context.Context, rivals []*rival) (map[string]float64, 
 }
 
 // tenRival starts the backend program itself, as its instance.
-func tenRival(ctx context.Context, b *bench, _, _ string) (*rival, error) {
+func tenRival(ctx context.Context, b *bench, _ string) (*rival, error) {
 	n, err := b.startNode(ctx, service("app", []string{b.app}, "process"))
 	if err != nil {
 		return nil, err
@@ -114,7 +109,7 @@ func tenRival(ctx context.Context, b *bench, _, _ string) (*rival, error) {
 	return &rival{name: "ten", addr: n.addr(), host: "x.app.localhost", pids: []int{n.cmd.Process.Pid}, stop: n.stop}, nil
 }
 
-func nginxRival(_ context.Context, _ *bench, dir, backend string) (*rival, error) {
+func nginxRival(_ context.Context, b *bench, backend string) (*rival, error) {
 	bin, err := exec.LookPath("nginx")
 	if err != nil {
 		return nil, fmt.Errorf("find nginx: %w", err)
@@ -123,21 +118,21 @@ func nginxRival(_ context.Context, _ *bench, dir, backend string) (*rival, error
 	if err != nil {
 		return nil, err
 	}
-	conf := filepath.Join(dir, "nginx.conf")
+	conf := filepath.Join(b.dir, "nginx.conf")
 	text := fmt.Sprintf(`daemon off; master_process off; pid %[1]s/nginx.pid; error_log %[1]s/error.log;
 events { worker_connections 1024; }
 http { access_log off; client_body_temp_path %[1]s/a; proxy_temp_path %[1]s/b; fastcgi_temp_path %[1]s/c; uwsgi_temp_path %[1]s/d; scgi_temp_path %[1]s/e;
   keepalive_requests 1000000000;
   upstream app { server %[2]s; keepalive 64; keepalive_requests 1000000000; }
   server { listen 127.0.0.1:%[3]d; location / { proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr; } } }
-`, dir, backend, port)
+`, b.dir, backend, port)
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("write nginx.conf: %w", err)
 	}
-	return startRival("nginx", port, exec.Command(bin, "-c", conf, "-p", dir)) //nolint:gosec // found in PATH
+	return startRival("nginx", port, exec.Command(bin, "-c", conf, "-p", b.dir)) //nolint:gosec // found in PATH
 }
 
-func caddyRival(_ context.Context, _ *bench, dir, backend string) (*rival, error) {
+func caddyRival(_ context.Context, b *bench, backend string) (*rival, error) {
 	bin, err := exec.LookPath("caddy")
 	if err != nil {
 		return nil, fmt.Errorf("find caddy: %w", err)
@@ -146,13 +141,13 @@ func caddyRival(_ context.Context, _ *bench, dir, backend string) (*rival, error
 	if err != nil {
 		return nil, err
 	}
-	conf := filepath.Join(dir, "Caddyfile")
+	conf := filepath.Join(b.dir, "Caddyfile")
 	text := fmt.Sprintf("{\n\tadmin off\n\tauto_https off\n\tpersist_config off\n}\nhttp://:%d {\n\treverse_proxy %s {\n\t\ttransport http {\n\t\t\tkeepalive_idle_conns_per_host 64\n\t\t}\n\t}\n}\n", port, backend)
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("write Caddyfile: %w", err)
 	}
 	cmd := exec.Command(bin, "run", "--config", conf, "--adapter", "caddyfile") //nolint:gosec // found in PATH
-	cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_DATA_HOME="+dir, "XDG_CONFIG_HOME="+dir)
+	cmd.Env = append(os.Environ(), "HOME="+b.dir, "XDG_DATA_HOME="+b.dir, "XDG_CONFIG_HOME="+b.dir)
 	return startRival("caddy", port, cmd)
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/api/client"
 )
 
 // benchFailover kills the leader again and again, and each time writes to the others until
@@ -21,8 +22,8 @@ func benchFailover(ctx context.Context, b *bench) error {
 		return err
 	}
 	defer f.stop()
-	w := &writer{ref: "app:w"}
-	if err := f.nodes[0].put(ctx, "/api/instances/"+w.ref, map[string]any{"desired": api.DesiredAsleep}); err != nil {
+	w := &writer{ref: api.Ref{Service: "app", ID: "w"}}
+	if err := put(ctx, f.nodes[0].client.PutInstance, instance(w.ref, api.DesiredAsleep)); err != nil {
 		return err
 	}
 	var took sample
@@ -38,22 +39,21 @@ func benchFailover(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// writer writes another value each time: a write of what is there already proves nothing.
+// writer writes another value each time: a write that changes nothing proves nothing.
 type writer struct {
-	ref    string
+	ref    api.Ref
 	serial atomic.Int64
 }
 
 func (w *writer) write(ctx context.Context, n *node) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	weight := map[string]any{"weight": w.serial.Add(1) % (api.MaxWeight + 1)}
-	_, err := n.call(ctx, "PUT", "/api/instances/"+w.ref+"/weight", weight, nil)
+	_, err := n.client.SetWeight(ctx, w.ref, int(w.serial.Add(1)%(api.MaxWeight+1)))
 	return err
 }
 
-// failover returns the time from the leader's death to the next accepted write anywhere,
-// and has everything as it was before it returns.
+// failover returns the time from the leader's death to the next accepted write on any server. It
+// starts the leader again before it returns.
 func (f *fleet) failover(ctx context.Context, w *writer) (time.Duration, error) {
 	leader, rest, err := f.leader(ctx)
 	if err != nil {
@@ -82,7 +82,7 @@ func (f *fleet) failover(ctx context.Context, w *writer) (time.Duration, error) 
 	if err := leader.start(ctx); err != nil {
 		return 0, err
 	}
-	return took, f.settle(ctx)
+	return took, f.waitVoting(ctx)
 }
 
 // benchNodeDeath kills a node with all that it runs, again and again: followers first, then
@@ -115,9 +115,8 @@ func benchNodeDeath(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// loseNode spreads new instances over the nodes, kills one node, and returns for each
-// instance that it had how long it was until another answered for it. Then the node comes
-// back, so that everything is as it was.
+// loseNode spreads new instances over the nodes and kills one node. For each of that node's
+// instances it returns the time until another node served it. Then it starts the node again.
 func (f *fleet) loseNode(ctx context.Context, leads bool, name string) (sample, error) {
 	victim, rest, err := f.leader(ctx)
 	if err != nil {
@@ -154,7 +153,7 @@ func (f *fleet) loseNode(ctx context.Context, leads bool, name string) (sample, 
 	if err := victim.start(ctx); err != nil {
 		return nil, err
 	}
-	if err := f.settle(ctx); err != nil {
+	if err := f.waitVoting(ctx); err != nil {
 		return nil, err
 	}
 	return took, f.drop(ctx, rest[0], name)
@@ -162,16 +161,16 @@ func (f *fleet) loseNode(ctx context.Context, leads bool, name string) (sample, 
 
 // holds returns the members of a fleet that are placed on the server; there must be some.
 func (n *node) holds(ctx context.Context, fleet string) (refs []api.Ref, err error) {
-	c, err := n.cluster(ctx)
+	self, err := n.client.Node(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var all []*api.Instance
-	if _, err := n.call(ctx, "GET", "/api/instances?service=app", nil, &all); err != nil {
+	all, err := n.client.Instances(ctx, client.InstanceQuery{Service: "app"})
+	if err != nil {
 		return nil, err
 	}
 	for _, i := range all {
-		if i.Fleet == fleet && i.Node == c.Node {
+		if i.Fleet == fleet && i.Node == self.ID {
 			refs = append(refs, i.Ref())
 		}
 	}
@@ -202,11 +201,11 @@ func benchManyDeath(ctx context.Context, b *bench) error {
 	for i := range refs {
 		refs[i] = spec.Member(i)
 	}
-	if err := errors.Join(leader.put(ctx, "/api/services/many", &many), leader.put(ctx, "/api/fleets/many:f", &spec), f.serveAll(ctx, refs)); err != nil {
+	if err := errors.Join(put(ctx, leader.client.PutService, &many), put(ctx, leader.client.PutFleet, &spec), f.serveAll(ctx, refs)); err != nil {
 		return err
 	}
 	many.Placement = nil
-	if err := leader.put(ctx, "/api/services/many", &many); err != nil {
+	if err := put(ctx, leader.client.PutService, &many); err != nil {
 		return err
 	}
 	start := time.Now()

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"sync"
 	"time"
 
@@ -29,8 +28,8 @@ func benchJoin(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// join adds to the times from a server's start until the first one knows it as a member,
-// until it answers and has all that was written, and until it votes.
+// join measures the times from a server's start until the first server knows it as a member,
+// until it has all that was written, and until it votes.
 func (f *fleet) join(ctx context.Context, member, ready, vote *sample) error {
 	one := f.nodes[0]
 	if err := one.start(ctx); err != nil {
@@ -59,7 +58,7 @@ func (f *fleet) join(ctx context.Context, member, ready, vote *sample) error {
 		}
 		*ready = append(*ready, time.Since(start))
 	}
-	if err := f.settle(ctx); err != nil {
+	if err := f.waitVoting(ctx); err != nil {
 		return err
 	}
 	*vote = append(*vote, time.Since(start))
@@ -68,11 +67,11 @@ func (f *fleet) join(ctx context.Context, member, ready, vote *sample) error {
 
 // caughtUp returns nil if the server has applied all that the other has.
 func (n *node) caughtUp(ctx context.Context, other *node) error {
-	want, err := other.cluster(ctx)
+	want, err := other.client.Cluster(ctx)
 	if err != nil {
 		return err
 	}
-	got, err := n.cluster(ctx)
+	got, err := n.client.Cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,12 +118,11 @@ func benchDeclare(ctx context.Context, b *bench) error {
 // declareOne returns how long it takes until the server knows that a new instance runs, and
 // until it has answered through it. It removes the instance again.
 func (n *node) declareOne(ctx context.Context, ref api.Ref) (running, served time.Duration, err error) {
-	path := "/api/instances/" + ref.String()
 	start := time.Now()
-	if err := n.put(ctx, path, map[string]any{"desired": api.DesiredRunning}); err != nil {
+	if err := put(ctx, n.client.PutInstance, instance(ref, api.DesiredRunning)); err != nil {
 		return 0, 0, err
 	}
-	if err := n.waitState(ctx, ref.String(), api.StateRunning); err != nil {
+	if err := n.waitState(ctx, ref, api.StateRunning); err != nil {
 		return 0, 0, err
 	}
 	running = time.Since(start)
@@ -132,7 +130,7 @@ func (n *node) declareOne(ctx context.Context, ref api.Ref) (running, served tim
 		return 0, 0, err
 	}
 	served = time.Since(start)
-	return running, served, n.remove(ctx, path+"?purge=true")
+	return running, served, remove(ctx, n.client.DeleteInstance, ref)
 }
 
 // benchDeclareFleet declares many instances at once, in turns with as many bare starts.
@@ -142,15 +140,10 @@ func benchDeclareFleet(ctx context.Context, b *bench) error {
 		return err
 	}
 	defer f.stop()
-	dir, err := os.MkdirTemp("", "tb-")
-	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
-	}
-	defer os.RemoveAll(dir) //nolint:errcheck // best effort
 	count := b.scaled(b.counts.replicas)
 	var floor, took sample
 	for round := range 3 {
-		bare, err := bareStorm([]string{b.hello}, dir, count, 4)
+		bare, err := bareStorm([]string{b.hello}, b.dir, count, 4)
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -46,17 +45,17 @@ func (b *bench) newFleet(toml string) (*fleet, error) {
 		}
 		f.nodes, toml = append(f.nodes, n), ""
 		n.name = "n" + strconv.Itoa(i+1)
-		file := filepath.Join(n.dir, "secret") // one each: its path tells whose a process is
+		file := filepath.Join(n.dir, "secret") // one each: processes finds a node's processes by its path
 		if err := os.WriteFile(file, []byte(shared.Reveal()+"\n"), 0o600); err != nil {
 			f.stop()
 			return nil, fmt.Errorf("write secret: %w", err)
 		}
-		n.flags = []string{
-			"--bind", n.host, "--node-name", n.name, "--secret-file", file,
-			"--gossip-port", strconv.Itoa(port + 1), "--peer-port", strconv.Itoa(port + 2),
+		n.env = []string{
+			"TENEMENT_BIND=" + n.host, "TENEMENT_NODE_NAME=" + n.name, "TENEMENT_SECRET_FILE=" + file,
+			"TENEMENT_GOSSIP_PORT=" + strconv.Itoa(port+1), "TENEMENT_PEER_PORT=" + strconv.Itoa(port+2),
 		}
 		if i > 0 {
-			n.flags = append(n.flags, "--join", net.JoinHostPort(f.nodes[0].host, strconv.Itoa(port+2)))
+			n.env = append(n.env, "TENEMENT_JOIN="+net.JoinHostPort(f.nodes[0].host, strconv.Itoa(port+2)))
 		}
 	}
 	return f, nil
@@ -82,14 +81,14 @@ func (f *fleet) start(ctx context.Context) error {
 	if err := f.each(f.nodes[1:], func(n *node) error { return n.start(ctx) }); err != nil {
 		return err
 	}
-	return f.settle(ctx)
+	return f.waitVoting(ctx)
 }
 
 // stop ends the servers and all that they run, as abruptly as it can.
 func (f *fleet) stop() {
 	for _, n := range f.nodes {
 		n.die()
-		n.admin.CloseIdleConnections()
+		n.client.Close()
 		_ = os.RemoveAll(n.dir)
 	}
 }
@@ -126,8 +125,8 @@ func fleetPorts() (int, error) {
 	return 0, errors.New("find free ports on 127.0.0.1 to .3: there are none")
 }
 
-// processes returns what serves from the node's directory, or runs in it: ten, the keepers
-// of its programs' pipes, and the programs.
+// processes returns the processes that name the node's directory: ten, the keepers of its
+// programs' pipes, and the programs.
 func (n *node) processes() (pids []int) {
 	procs, _ := filepath.Glob("/proc/[0-9]*")
 	for _, proc := range procs {
@@ -142,10 +141,10 @@ func (n *node) processes() (pids []int) {
 	return pids
 }
 
-// die ends what would end with the machine, at once.
+// die kills all that would end with the machine.
 func (n *node) die() {
 	if n.cmd != nil {
-		_ = n.cmd.Process.Kill() // first: it must not see its programs die
+		_ = n.cmd.Process.Kill() // first: ten must not see its programs die
 	}
 	for pids := n.processes(); len(pids) > 0; pids = n.processes() {
 		for _, pid := range pids {
@@ -155,7 +154,7 @@ func (n *node) die() {
 	}
 }
 
-// poll repeats do until it says that all is well.
+// poll repeats do until it returns no error.
 func poll(ctx context.Context, limit time.Duration, do func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -175,17 +174,12 @@ func poll(ctx context.Context, limit time.Duration, do func() error) error {
 // patience bounds every wait for something that should come in seconds.
 const patience = 2 * time.Minute
 
-func (n *node) cluster(ctx context.Context) (c api.ClusterStatus, err error) {
-	_, err = n.call(ctx, "GET", "/api/cluster", nil, &c)
-	return c, err
-}
-
 // leader returns the server that leads and the others.
 func (f *fleet) leader(ctx context.Context) (leader *node, rest []*node, err error) {
 	err = poll(ctx, patience, func() error {
 		leader, rest = nil, nil
 		for _, n := range f.nodes {
-			c, err := n.cluster(ctx)
+			c, err := n.client.Cluster(ctx)
 			if err != nil {
 				return err
 			}
@@ -203,8 +197,8 @@ func (f *fleet) leader(ctx context.Context) (leader *node, rest []*node, err err
 	return leader, rest, err
 }
 
-// settle waits until all servers vote, are up and have all that was written.
-func (f *fleet) settle(ctx context.Context) error {
+// waitVoting waits until all servers vote, are up and have all that was written.
+func (f *fleet) waitVoting(ctx context.Context) error {
 	return poll(ctx, patience, func() error {
 		leader, _, err := f.leader(ctx)
 		if err != nil {
@@ -216,9 +210,9 @@ func (f *fleet) settle(ctx context.Context) error {
 
 func votes(m api.Member) bool { return m.Role == api.MemberVoter || m.Role == api.MemberLeader }
 
-// sees returns nil if so many members of the cluster are, to the server, as they should be.
+// sees returns nil if the server knows exactly want members that are good.
 func (n *node) sees(ctx context.Context, want int, good func(api.Member) bool) error {
-	c, err := n.cluster(ctx)
+	c, err := n.client.Cluster(ctx)
 	if err != nil {
 		return err
 	}
@@ -234,30 +228,29 @@ func (n *node) sees(ctx context.Context, want int, good func(api.Member) bool) e
 	return nil
 }
 
-// put declares an object through the server. Like every client it tries again when a leader
-// is lost on the way.
-func (n *node) put(ctx context.Context, path string, object any) error {
+// put declares an object by one of the client's methods. It tries again when a leader is lost on
+// the way.
+func put[T any](ctx context.Context, do func(context.Context, *T, *uint64) (*T, error), object *T) error {
 	return poll(ctx, patience, func() error {
-		_, err := n.call(ctx, "PUT", path, object, nil)
+		_, err := do(ctx, object, nil)
 		return err
 	})
 }
 
 // remove is put for what is to be gone.
-func (n *node) remove(ctx context.Context, path string) error {
+func remove(ctx context.Context, do func(context.Context, api.Ref, *uint64) error, ref api.Ref) error {
 	return poll(ctx, patience, func() error {
-		_, err := n.call(ctx, "DELETE", path, nil, nil)
-		if err != nil && strings.Contains(err.Error(), strconv.Itoa(http.StatusNotFound)) {
-			return nil // an attempt that seemed to fail had succeeded
+		if err := do(ctx, ref, nil); api.CodeOf(err) != api.CodeNotFound { // an attempt that seemed to fail had succeeded
+			return err
 		}
-		return err
+		return nil
 	})
 }
 
 // replicas declares a fleet of service app, and returns its members.
 func (n *node) replicas(ctx context.Context, name string, count int) ([]api.Ref, error) {
 	spec := api.Fleet{Service: "app", Name: name, Replicas: count}
-	if err := n.put(ctx, "/api/fleets/"+spec.Ref().String(), &spec); err != nil {
+	if err := put(ctx, n.client.PutFleet, &spec); err != nil {
 		return nil, err
 	}
 	refs := make([]api.Ref, count)
@@ -269,7 +262,7 @@ func (n *node) replicas(ctx context.Context, name string, count int) ([]api.Ref,
 
 // drop removes a fleet and waits until none of its programs is left.
 func (f *fleet) drop(ctx context.Context, by *node, name string) error {
-	if err := by.remove(ctx, "/api/fleets/app:"+name); err != nil {
+	if err := remove(ctx, by.client.DeleteFleet, api.Ref{Service: "app", ID: name}); err != nil {
 		return err
 	}
 	return poll(ctx, patience, func() error {
@@ -285,10 +278,15 @@ func (f *fleet) drop(ctx context.Context, by *node, name string) error {
 	})
 }
 
+// instance declares an instance.
+func instance(ref api.Ref, desired api.Desired) *api.Instance {
+	return &api.Instance{Service: ref.Service, ID: ref.ID, Desired: desired}
+}
+
 func hostOf(ref api.Ref) string { return ref.ID + "." + ref.Service + ".localhost" }
 
-// serves waits until an instance answers through the server. An attempt that hangs is
-// given up soon, as one that was sent to a dead node would.
+// serves waits until an instance answers through the server. It soon gives up an attempt that
+// hangs, such as one to a dead node.
 func (n *node) serves(ctx context.Context, ref api.Ref) error {
 	return poll(ctx, patience, func() error {
 		_, err := firstByteWithin(500*time.Millisecond, n.addr(), hostOf(ref), "/")

@@ -7,7 +7,7 @@
 //	go run ./bench fleet        those of three servers; "server": those of one;
 //	                            "terraform": those of the provider
 //
-// It needs bin/ten (make build); python3, node, nginx, caddy and terraform are used where they
+// It needs bin/ten (make build); python3, node, npm, rsync, nginx, caddy and terraform are used where they
 // are installed, and a line says so where they are not. Three servers are three processes on
 // 127.0.0.1, .2 and .3, each with a data directory of its own on the same disk.
 package main
@@ -27,7 +27,7 @@ import (
 	"time"
 )
 
-// section is one comparison.
+// section is a comparison.
 type section struct {
 	group string
 	name  string
@@ -46,6 +46,8 @@ func sections() []section {
 		{server, "writes", "API writes at 64 clients, against bare raft Apply", benchWrites},
 		{server, "start", "ten serve on an empty directory to the first /health 200", benchStart},
 		{server, "cycles", "sleep/wake cycles: what is left behind", benchCycles},
+		{server, "backup", "a backup of 10,000 instances of which 100 have changed", benchBackup},
+		{server, "restore", "1,000 instances restored from S3 to a new server, against a download", benchRestore},
 		{fleet, "join", "ten serve --join to member, to ready for a vote, and to having it", benchJoin},
 		{fleet, "declare", "an instance declared through a follower to running, against a bare start", benchDeclare},
 		{fleet, "fleet150", "150 instances declared at once to all serving, against as many bare starts", benchDeclareFleet},
@@ -55,6 +57,7 @@ func sections() []section {
 		{fleet, "death300", "a node with 300 instances killed to all of them serving elsewhere", benchManyDeath},
 		{fleet, "hop", "CPU per request through a second node, against one", benchHop},
 		{fleet, "idle", "an idle node among three", benchIdle},
+		{fleet, "push", "a node_modules pushed to three servers, then again with one file changed, against rsync -a", benchPush},
 		{fleet, "plan", "placing 100,000 instances on 1,000 nodes", benchPlan},
 		{fleet, "state", "1,000,000 instances: snapshot, restore, memory", benchState},
 		{terraform, "apply", "1,000 instances applied, planned again, destroyed, against terraform_data", benchApply},
@@ -68,6 +71,7 @@ func sections() []section {
 type bench struct {
 	ten, app, hello string // binaries
 	root            string // the repository
+	dir             string // for the programs and their data; removed at the end
 	scale           float64
 	counts          counts
 }
@@ -114,8 +118,11 @@ func run(ctx context.Context, ten string, scale float64, c counts, names []strin
 	if err != nil {
 		return fmt.Errorf("make work directory: %w", err)
 	}
-	defer os.RemoveAll(dir) //nolint:errcheck // best effort
-	b := &bench{root: root, scale: scale, counts: c, app: filepath.Join(dir, "app"), hello: filepath.Join(dir, "hello")}
+	defer os.RemoveAll(dir)                      //nolint:errcheck // best effort
+	if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // instances have users of their own
+		return fmt.Errorf("make work directory: %w", err)
+	}
+	b := &bench{root: root, dir: dir, scale: scale, counts: c, app: filepath.Join(dir, "app"), hello: filepath.Join(dir, "hello")}
 	if b.ten, err = filepath.Abs(ten); err != nil {
 		return fmt.Errorf("find ten: %w", err)
 	}

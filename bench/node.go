@@ -4,12 +4,9 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,6 +17,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/api/client"
 )
 
 // node is one `ten serve` under measurement.
@@ -31,14 +29,14 @@ type node struct {
 	name    string // in its fleet
 	host    string
 	port    int
-	flags   []string // besides these
+	env     []string // more of its settings
 	cmd     *exec.Cmd
 	output  *lockedBuffer
-	admin   *http.Client
+	client  *client.Client // over the admin socket
 }
 
-// startNode serves the given tenement.toml from a directory of its own.
-func (b *bench) startNode(ctx context.Context, toml string) (*node, error) {
+// startNode serves the given tenement.toml from a directory of its own. Env has more settings.
+func (b *bench) startNode(ctx context.Context, toml string, env ...string) (*node, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
@@ -47,6 +45,7 @@ func (b *bench) startNode(ctx context.Context, toml string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.env = env
 	return n, n.start(ctx)
 }
 
@@ -63,20 +62,17 @@ func (b *bench) newNode(host string, port int, toml string) (*node, error) {
 	if err := os.WriteFile(n.config, []byte(toml), 0o600); err != nil {
 		return nil, fmt.Errorf("make node: %w", err)
 	}
-	n.admin = &http.Client{Transport: &http.Transport{
-		MaxIdleConnsPerHost: 128,
-		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			var d net.Dialer
-			return d.DialContext(ctx, "unix", n.socket())
-		},
-	}}
+	if n.client, err = client.New(client.Config{Endpoints: []string{"unix://" + n.socket()}, Attempts: 1}); err != nil {
+		return nil, fmt.Errorf("make node: %w", err)
+	}
 	return n, nil
 }
 
 // start runs the server and returns once /health answers 200.
 func (n *node) start(ctx context.Context) error {
-	args := []string{"serve", "--config", n.config, "--data-dir", n.dataDir, "--port", strconv.Itoa(n.port)}
-	n.cmd = exec.Command(n.ten, append(args, n.flags...)...) //nolint:gosec // our own binary
+	n.cmd = exec.Command(n.ten, "serve", "--config", n.config) //nolint:gosec // our own binary
+	n.cmd.Env = append(os.Environ(), "TENEMENT_DATA_DIR="+n.dataDir, "TENEMENT_PORT="+strconv.Itoa(n.port))
+	n.cmd.Env = append(n.cmd.Env, n.env...)
 	n.cmd.Stdout, n.cmd.Stderr = n.output, n.output
 	if err := n.cmd.Start(); err != nil {
 		return fmt.Errorf("start ten: %w", err)
@@ -115,71 +111,23 @@ func (n *node) halt(sig syscall.Signal) {
 
 // stop ends the server and its programs and removes its directory.
 func (n *node) stop() {
-	n.admin.CloseIdleConnections()
+	n.client.Close()
 	n.halt(syscall.SIGINT)
 	_ = os.RemoveAll(n.dir)
 }
 
-// call makes an API call through the admin socket.
-func (n *node) call(ctx context.Context, method, path string, in, out any) (uint64, error) {
-	var body io.Reader
-	if in != nil {
-		b, err := json.Marshal(in)
-		if err != nil {
-			return 0, fmt.Errorf("%s %s: %w", method, path, err)
-		}
-		body = bytes.NewReader(b)
-	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://ten"+path, body)
-	if err != nil {
-		return 0, fmt.Errorf("%s %s: %w", method, path, err)
-	}
-	if in != nil {
-		req.Header.Set("Content-Type", "application/json")
-	}
-	resp, err := n.admin.Do(req)
-	if err != nil {
-		return 0, fmt.Errorf("%s %s: %w", method, path, err)
-	}
-	defer resp.Body.Close() //nolint:errcheck // read to its end below
-	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return 0, fmt.Errorf("%s %s: %w", method, path, err)
-	}
-	if resp.StatusCode >= 300 {
-		return 0, fmt.Errorf("%s %s: %s: %s", method, path, resp.Status, b)
-	}
-	if out != nil {
-		if err := json.Unmarshal(b, out); err != nil {
-			return 0, fmt.Errorf("%s %s: %w", method, path, err)
-		}
-	}
-	index, _ := strconv.ParseUint(resp.Header.Get("X-Tenement-Index"), 10, 64)
-	return index, nil
-}
-
 // sleep puts an instance to sleep and waits until it is.
-func (n *node) sleep(ctx context.Context, ref string) error {
-	if _, err := n.call(ctx, "DELETE", "/api/instances/"+ref, nil, nil); err != nil {
+func (n *node) sleep(ctx context.Context, ref api.Ref) error {
+	if _, err := n.client.Stop(ctx, ref, false); err != nil {
 		return err
 	}
 	return n.waitState(ctx, ref, api.StateAsleep)
 }
 
-// waitState waits, by blocking queries, until an instance is in a state.
-func (n *node) waitState(ctx context.Context, ref string, state api.State) error {
-	var index uint64
-	for {
-		var in api.Instance
-		next, err := n.call(ctx, "GET", fmt.Sprintf("/api/instances/%s?index=%d&wait=10s", ref, index), nil, &in)
-		if err != nil {
-			return err
-		}
-		if in.State() == state {
-			return nil
-		}
-		index = next
-	}
+// waitState waits until an instance is in a state.
+func (n *node) waitState(ctx context.Context, ref api.Ref, state api.State) error {
+	_, err := n.client.WaitInstance(ctx, ref, func(i *api.Instance) (bool, error) { return i.State() == state, nil })
+	return err
 }
 
 // firstByte makes one request on a new connection and returns the time from before the
@@ -258,6 +206,8 @@ func (p *bare) stop() {
 }
 
 func freePort() (int, error) {
+	syscall.ForkLock.RLock() // a child that is forked meanwhile would keep the port open until its exec
+	defer syscall.ForkLock.RUnlock()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return 0, fmt.Errorf("find free port: %w", err)

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/tenement-fleet/tenement/api"
 )
 
 // benchSleepers declares many instances that sleep, restarts the server and looks at
@@ -77,9 +79,8 @@ func (n *node) declare(ctx context.Context, count int) error {
 	for c := range clients {
 		wg.Go(func() {
 			for i := c; i < count; i += clients {
-				id := fmt.Sprintf("i%06d", i)
-				in := map[string]any{"service": "app", "id": id, "desired": "asleep"}
-				if _, err := n.call(ctx, "PUT", "/api/instances/app:"+id, in, nil); err != nil {
+				ref := api.Ref{Service: "app", ID: fmt.Sprintf("i%06d", i)}
+				if _, err := n.client.PutInstance(ctx, instance(ref, api.DesiredAsleep), nil); err != nil {
 					mu.Lock()
 					failed = err
 					mu.Unlock()
@@ -118,26 +119,26 @@ func benchCycles(ctx context.Context, b *bench) error {
 	if _, err := n.wakeTimes(ctx, "app", 20); err != nil {
 		return err
 	}
-	if err := n.sleep(ctx, "app:x"); err != nil {
+	if err := n.sleep(ctx, api.Ref{Service: "app", ID: "x"}); err != nil {
 		return err
 	}
-	before := n.leftovers()
+	before := n.leftovers(ctx)
 	cycles := b.scaled(2000)
 	start := time.Now()
 	if _, err := n.wakeTimes(ctx, "app", cycles); err != nil {
 		return err
 	}
-	if err := n.sleep(ctx, "app:x"); err != nil {
+	if err := n.sleep(ctx, api.Ref{Service: "app", ID: "x"}); err != nil {
 		return err
 	}
 	took := time.Since(start)
-	after := n.leftovers()
+	after := n.leftovers(ctx)
 	fmt.Printf("%d cycles in %.0f s\nbefore %s\nafter  %s\n", cycles, took.Seconds(), before, after)
 	return nil
 }
 
 // leftovers says how many descriptors, threads, child processes and files there are.
-func (n *node) leftovers() string {
+func (n *node) leftovers(ctx context.Context) string {
 	pid := n.cmd.Process.Pid
 	fds, _ := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
@@ -148,19 +149,10 @@ func (n *node) leftovers() string {
 	}
 	files := 0
 	_ = filepath.WalkDir(n.dataDir, func(string, os.DirEntry, error) error { files++; return nil })
-	return fmt.Sprintf("fds %d, threads %d, children %d, files %d, goroutines %s, RSS %d MB",
-		len(fds), len(threads), children, files, n.goroutines(), rss(pid)>>20)
-}
-
-func (n *node) goroutines() string {
-	body, err := n.text("/metrics")
-	if err != nil {
-		return "unknown"
+	goroutines := 0
+	if t, err := n.client.Telemetry(ctx); err == nil {
+		goroutines = t.Goroutines
 	}
-	for line := range strings.Lines(body) {
-		if v, ok := strings.CutPrefix(line, "go_goroutines "); ok {
-			return strings.TrimSpace(v)
-		}
-	}
-	return "unknown"
+	return fmt.Sprintf("fds %d, threads %d, children %d, files %d, goroutines %d, RSS %d MB",
+		len(fds), len(threads), children, files, goroutines, rss(pid)>>20)
 }

@@ -169,7 +169,7 @@ func benchApply(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// skipped makes the lack of Terraform no fault.
+// skipped returns nil, and says so, if Terraform is missing.
 func skipped(err error) error {
 	if errors.Is(err, errNoTerraform) {
 		fmt.Println("left out:", err)
@@ -189,8 +189,8 @@ func (f *fleet) workspace(ctx context.Context, b *bench, config string, count in
 
 // workspace returns one whose provider has a token of the server.
 func (n *node) workspace(ctx context.Context, b *bench, config string) (*workspace, error) {
-	var token api.CreatedToken
-	if _, err := n.call(ctx, "POST", "/api/tokens", api.TokenRequest{Role: api.RoleAdmin}, &token); err != nil {
+	token, err := n.client.CreateToken(ctx, api.TokenRequest{Role: api.RoleAdmin})
+	if err != nil {
 		return nil, err
 	}
 	w, err := b.newWorkspace(config)
@@ -257,7 +257,8 @@ func benchWeight(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// watchWrites is a way to a server that tells when an instance is written.
+// watchWrites starts a proxy in front of a server. It sends the time of the first write of an
+// instance.
 func watchWrites(n *node, wrote chan<- time.Time) (*httptest.Server, error) {
 	to, err := url.Parse("http://" + n.addr())
 	if err != nil {
@@ -275,8 +276,8 @@ func watchWrites(n *node, wrote chan<- time.Time) (*httptest.Server, error) {
 	})), nil
 }
 
-// watchTraffic asks each server for a host again and again, and tells when it was first
-// answered by the instance. Stop waits for the end of it.
+// watchTraffic asks each server for a host until the instance answers, and sends the times of these
+// answers. Stop ends it and waits.
 func (f *fleet) watchTraffic(ctx context.Context, host, instance string) (seen <-chan time.Time, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	times := make(chan time.Time, len(f.nodes))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"net"
@@ -33,18 +32,22 @@ import (
 // benchInit has Terraform fetch the provider from a server, again and again into an empty
 // directory.
 func benchInit(ctx context.Context, b *bench) error {
-	n, err := b.startTLS(ctx)
+	port, err := freePort()
+	if err != nil {
+		return err
+	}
+	n, err := b.startNode(ctx, "", "TENEMENT_TLS_PORT="+strconv.Itoa(port))
 	if err != nil {
 		return err
 	}
 	defer n.stop()
-	ca, err := n.text("/api/cluster/ca")
+	ca, err := n.client.CA(ctx)
 	if err != nil {
 		return err
 	}
 	var took sample
 	for range b.scaled(b.counts.inits) {
-		d, err := b.initFrom(ctx, net.JoinHostPort("localhost", n.flags[1]), ca)
+		d, err := b.initFrom(ctx, net.JoinHostPort("localhost", strconv.Itoa(port)), ca)
 		if err != nil {
 			return skipped(err)
 		}
@@ -55,35 +58,17 @@ func benchInit(ctx context.Context, b *bench) error {
 }
 
 // initFrom fetches the provider from a server's TLS port into an empty directory.
-func (b *bench) initFrom(ctx context.Context, address, ca string) (time.Duration, error) {
+func (b *bench) initFrom(ctx context.Context, address string, ca []byte) (time.Duration, error) {
 	w, err := b.newWorkspace(fmt.Sprintf("terraform {\n  required_providers {\n    ten = { source = %q }\n  }\n}\n", address+"/tenement/ten"))
 	if err != nil {
 		return 0, err
 	}
 	defer w.remove()
-	if err := errors.Join(w.write("ca.pem", ca), w.write("cli.tfrc", "")); err != nil {
+	if err := errors.Join(w.write("ca.pem", string(ca)), w.write("cli.tfrc", "")); err != nil {
 		return 0, fmt.Errorf("write CA: %w", err)
 	}
 	w.env = append(w.env, "SSL_CERT_FILE="+filepath.Join(w.dir, "ca.pem"))
 	return w.run(ctx, "init")
-}
-
-// startTLS starts a server with a TLS port, which is in its flags.
-func (b *bench) startTLS(ctx context.Context) (*node, error) {
-	ports := [2]int{}
-	for i := range ports {
-		port, err := freePort()
-		if err != nil {
-			return nil, err
-		}
-		ports[i] = port
-	}
-	n, err := b.newNode("127.0.0.1", ports[0], "")
-	if err != nil {
-		return nil, err
-	}
-	n.flags = []string{"--tls-port", strconv.Itoa(ports[1])}
-	return n, n.start(ctx)
 }
 
 // benchStartProvider starts the provider as Terraform does, asks for its schema and
@@ -162,12 +147,13 @@ func startProvider(ctx context.Context, program string) (said, configured time.D
 // providerConfig is a ConfigureProvider.Request: Terraform's version, and a configuration.
 func providerConfig() ([]byte, error) {
 	typ := tftypes.Object{AttributeTypes: map[string]tftypes.Type{
-		"endpoints": tftypes.List{ElementType: tftypes.String}, "token": tftypes.String, "ca": tftypes.String,
+		"endpoints": tftypes.List{ElementType: tftypes.String}, "cluster_id": tftypes.String, "token": tftypes.String, "ca": tftypes.String,
 	}}
 	value, err := tfprotov6.NewDynamicValue(typ, tftypes.NewValue(typ, map[string]tftypes.Value{
-		"endpoints": tftypes.NewValue(typ.AttributeTypes["endpoints"], []tftypes.Value{tftypes.NewValue(tftypes.String, "http://127.0.0.1:8080")}),
-		"token":     tftypes.NewValue(tftypes.String, "none"),
-		"ca":        tftypes.NewValue(tftypes.String, nil),
+		"endpoints":  tftypes.NewValue(typ.AttributeTypes["endpoints"], []tftypes.Value{tftypes.NewValue(tftypes.String, "http://127.0.0.1:8080")}),
+		"cluster_id": tftypes.NewValue(tftypes.String, nil),
+		"token":      tftypes.NewValue(tftypes.String, "none"),
+		"ca":         tftypes.NewValue(tftypes.String, nil),
 	}))
 	if err != nil {
 		return nil, fmt.Errorf("encode configuration: %w", err)
@@ -195,8 +181,7 @@ func (raw) Unmarshal(data []byte, v any) error {
 // Name implements encoding.Codec.
 func (raw) Name() string { return "proto" }
 
-// pretending is a bench whose servers only pretend to run programs: this binary itself is
-// the server then.
+// pretending returns a bench whose servers only pretend to run programs. Their binary is this one.
 func (b *bench) pretending() *bench {
 	other := *b
 	if self, err := os.Executable(); err == nil {
@@ -205,38 +190,17 @@ func (b *bench) pretending() *bench {
 	return &other
 }
 
-// pretend is the life of such a server, and reports whether this process is to be one: it
-// is called as ten is, by node.start.
+// pretend runs such a server if the arguments are those of node.start.
 func pretend(args []string) (code int, is bool) {
-	if len(args) == 0 || args[0] != "serve" {
+	if len(args) != 3 || args[0] != "serve" {
 		return 0, false
-	}
-	flags := flag.NewFlagSet("serve", flag.ExitOnError)
-	var f config.Flags
-	var port, peer, gossip int
-	var join string
-	file := flags.String("config", "", "")
-	for name, to := range map[string]*string{
-		"data-dir": &f.DataDir, "bind": &f.Bind, "node-name": &f.NodeName, "secret-file": &f.SecretFile, "join": &join,
-	} {
-		flags.StringVar(to, name, "", "")
-	}
-	for name, to := range map[string]*int{"port": &port, "peer-port": &peer, "gossip-port": &gossip} {
-		flags.IntVar(to, name, 0, "")
-	}
-	_ = flags.Parse(args[1:]) // it exits by itself
-	f.Port, f.PeerPort, f.GossipPort = &port, &peer, &gossip
-	if join != "" {
-		f.Join = []string{join}
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	machine := fake.NewMachine(nil)
 	defer machine.Close()
 	err := server.Run(ctx, server.Options{
-		Load: func() (*config.Config, error) {
-			return config.Load(config.Options{File: *file, Env: os.Environ(), Flags: f})
-		},
+		Load:    func() (*config.Config, error) { return config.Load(config.Options{File: args[2], Env: os.Environ()}) },
 		Drivers: map[api.Isolation]driver.Driver{api.IsolationProcess: machine.Driver(api.IsolationProcess)},
 		Version: "bench", Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	})

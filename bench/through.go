@@ -28,7 +28,7 @@ func benchFleetWrites(ctx context.Context, b *bench) error {
 		return err
 	}
 	for c := range writeClients {
-		if err := followers[0].put(ctx, fmt.Sprint("/api/instances/app:w", c), map[string]any{"desired": api.DesiredAsleep}); err != nil {
+		if err := put(ctx, followers[0].client.PutInstance, instance(api.Ref{Service: "app", ID: fmt.Sprint("w", c)}, api.DesiredAsleep)); err != nil {
 			return err
 		}
 	}
@@ -57,10 +57,10 @@ func benchHop(ctx context.Context, b *bench) error {
 	}
 	defer f.stop()
 	ref := api.Ref{Service: "app", ID: "x"}
-	if err := f.nodes[0].put(ctx, "/api/instances/app:x", map[string]any{"desired": api.DesiredRunning}); err != nil {
+	if err := put(ctx, f.nodes[0].client.PutInstance, instance(ref, api.DesiredRunning)); err != nil {
 		return err
 	}
-	if err := f.nodes[0].waitState(ctx, ref.String(), api.StateRunning); err != nil {
+	if err := f.nodes[0].waitState(ctx, ref, api.StateRunning); err != nil {
 		return err
 	}
 	owner, others, err := f.owner(ctx, ref)
@@ -87,15 +87,15 @@ func benchHop(ctx context.Context, b *bench) error {
 // owner returns the server that an instance is placed on and the others.
 func (f *fleet) owner(ctx context.Context, ref api.Ref) (owner *node, others []*node, err error) {
 	for _, n := range f.nodes {
-		c, err := n.cluster(ctx)
+		self, err := n.client.Node(ctx)
 		if err != nil {
 			return nil, nil, err
 		}
-		var i api.Instance
-		if _, err := n.call(ctx, "GET", "/api/instances/"+ref.String(), nil, &i); err != nil {
+		i, err := n.client.Instance(ctx, ref)
+		if err != nil {
 			return nil, nil, err
 		}
-		if i.Node == c.Node {
+		if i.Node == self.ID {
 			owner = n
 		} else {
 			others = append(others, n)

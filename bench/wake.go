@@ -9,13 +9,15 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/tenement-fleet/tenement/api"
 )
 
 // program is something to wake, as an argument vector.
 type program struct {
 	name string
 	need string // must be in PATH
-	argv func(b *bench) []string
+	argv []string
 	file string // content of main.EXT beside it, if any
 	ext  string
 }
@@ -32,11 +34,11 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), H).serve
 const nodeHTTP = `require('node:http').createServer((q, r) => r.end('ok\n')).listen(+process.env.PORT, '127.0.0.1');
 `
 
-func programs(dir string) []program {
+func (b *bench) programs() []program {
 	return []program{
-		{"python", "python3", func(*bench) []string { return []string{realPath("python3"), filepath.Join(dir, "main.py")} }, pythonHTTP, "py"},
-		{"node", "node", func(*bench) []string { return []string{realPath("node"), filepath.Join(dir, "main.js")} }, nodeHTTP, "js"},
-		{"go", "go", func(b *bench) []string { return []string{b.app} }, "", ""},
+		{"python", "python3", []string{realPath("python3"), filepath.Join(b.dir, "main.py")}, pythonHTTP, "py"},
+		{"node", "node", []string{realPath("node"), filepath.Join(b.dir, "main.js")}, nodeHTTP, "js"},
+		{"go", "go", []string{b.app}, "", ""},
 	}
 }
 
@@ -56,23 +58,18 @@ func realPath(name string) string {
 }
 
 func benchWake(ctx context.Context, b *bench) error {
-	dir, err := os.MkdirTemp("", "tb-")
-	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
-	}
-	defer os.RemoveAll(dir) //nolint:errcheck // best effort
 	rounds := b.scaled(25)
-	for _, p := range programs(dir) {
+	for _, p := range b.programs() {
 		if _, err := exec.LookPath(p.need); err != nil {
 			fmt.Printf("%-7s skipped: %s is not installed\n", p.name, p.need)
 			continue
 		}
 		if p.file != "" {
-			if err := os.WriteFile(filepath.Join(dir, "main."+p.ext), []byte(p.file), 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(b.dir, "main."+p.ext), []byte(p.file), 0o644); err != nil { //nolint:gosec // instances have users of their own
 				return fmt.Errorf("write program: %w", err)
 			}
 		}
-		if err := b.wakeOne(ctx, p, dir, rounds); err != nil {
+		if err := b.wakeOne(ctx, p, rounds); err != nil {
 			return err
 		}
 	}
@@ -80,16 +77,15 @@ func benchWake(ctx context.Context, b *bench) error {
 }
 
 // wakeOne interleaves bare starts with wakes under both isolation levels.
-func (b *bench) wakeOne(ctx context.Context, p program, dir string, rounds int) error {
-	argv := p.argv(b)
-	n, err := b.startNode(ctx, service("proc", argv, "process")+service("ns", argv, "namespace"))
+func (b *bench) wakeOne(ctx context.Context, p program, rounds int) error {
+	n, err := b.startNode(ctx, service("proc", p.argv, "process")+service("ns", p.argv, "namespace")+fmt.Sprintf("mounts = [%q]\n", b.dir))
 	if err != nil {
 		return err
 	}
 	defer n.stop()
 	var floor, proc, ns sample
 	for i := range rounds + 2 {
-		bp, took, err := startBare("/", argv, dir)
+		bp, took, err := startBare("/", p.argv, b.dir)
 		if err != nil {
 			return err
 		}
@@ -118,7 +114,7 @@ func (n *node) wakeTime(ctx context.Context, svc string) (time.Duration, error) 
 	if _, err := firstByte(n.addr(), "x."+svc+".localhost", "/"); err != nil {
 		return 0, fmt.Errorf("reach %s: %w\n%s", svc, err, n.output)
 	}
-	if err := n.sleep(ctx, svc+":x"); err != nil {
+	if err := n.sleep(ctx, api.Ref{Service: svc, ID: "x"}); err != nil {
 		return 0, err
 	}
 	return firstByte(n.addr(), "x."+svc+".localhost", "/")
@@ -142,14 +138,14 @@ func benchHerd(ctx context.Context, b *bench) error {
 	if _, err := n.wakeTime(ctx, "app"); err != nil {
 		return err
 	}
-	if err := n.sleep(ctx, "app:x"); err != nil {
+	if err := n.sleep(ctx, api.Ref{Service: "app", ID: "x"}); err != nil {
 		return err
 	}
 	const herd = 1000
 	start := time.Now()
 	ok, last := n.burst(herd, func(int) string { return "x.app.localhost" })
 	took := time.Since(start)
-	starts, err := os.ReadFile(filepath.Join(n.dataDir, "app", "x", "starts"))
+	starts, err := os.ReadFile(filepath.Join(n.dataDir, "app", "x", ".cache", "starts"))
 	if err != nil {
 		return fmt.Errorf("count starts: %w", err)
 	}
@@ -182,20 +178,16 @@ func benchStorm(ctx context.Context, b *bench) error {
 		fmt.Println("skipped: python3 is not installed")
 		return nil
 	}
-	dir, err := os.MkdirTemp("", "tb-")
-	if err != nil {
-		return fmt.Errorf("make directory: %w", err)
-	}
-	defer os.RemoveAll(dir) //nolint:errcheck // best effort
-	if err := os.WriteFile(filepath.Join(dir, "main.py"), []byte(pythonHTTP), 0o600); err != nil {
+	script := filepath.Join(b.dir, "main.py")
+	if err := os.WriteFile(script, []byte(pythonHTTP), 0o600); err != nil {
 		return fmt.Errorf("write program: %w", err)
 	}
-	argv := []string{realPath("python3"), filepath.Join(dir, "main.py")}
+	argv := []string{realPath("python3"), script}
 	count := b.scaled(500)
 	parallel := max(4, 2*runtime.NumCPU())
 	var floor, woken sample
 	for range 3 {
-		took, err := bareStorm(argv, dir, count, parallel)
+		took, err := bareStorm(argv, b.dir, count, parallel)
 		if err != nil {
 			return err
 		}
@@ -247,8 +239,8 @@ func (b *bench) tenStorm(ctx context.Context, argv []string, count int) (time.Du
 	}
 	defer n.stop()
 	for i := range count {
-		in := map[string]any{"service": "py", "id": fmt.Sprintf("i%d", i), "desired": "asleep"}
-		if _, err := n.call(ctx, "PUT", fmt.Sprintf("/api/instances/py:i%d", i), in, nil); err != nil {
+		ref := api.Ref{Service: "py", ID: fmt.Sprint("i", i)}
+		if _, err := n.client.PutInstance(ctx, instance(ref, api.DesiredAsleep), nil); err != nil {
 			return 0, err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"slices"
@@ -44,8 +43,8 @@ func benchWrites(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// raceWrites has so many clients write in turns to the rival and to a server, which is one
-// of those whose CPU time is told, and returns the median ratio of their rates as well.
+// raceWrites has so many clients write in turns to the rival and to a server. It returns both,
+// and the median ratio of their rates. Servers are those whose CPU time counts.
 func (b *bench) raceWrites(ctx context.Context, clients int, rival func() error, servers []*node, to *node, write request) (bare, api *contender, ratio float64, err error) {
 	span := time.Duration(float64(3*time.Second) * b.scale)
 	bare, api = &contender{pids: []int{os.Getpid()}}, &contender{}
@@ -68,7 +67,7 @@ func (b *bench) raceWrites(ctx context.Context, clients int, rival func() error,
 	return bare, api, middle(ratios), nil
 }
 
-// contender is one way to write, measured.
+// contender is a way to write, and its measurements.
 type contender struct {
 	pids   []int     // of its processes
 	rates  []float64 // a second
@@ -76,7 +75,7 @@ type contender struct {
 	took   sample
 }
 
-// measure takes the rate that run returns, and what it costs the processes.
+// measure adds the rate that run returns, and the CPU time of the processes meanwhile.
 func (c *contender) measure(run func() (float64, sample, error)) error {
 	cpu := cpuTime(c.pids)
 	rate, took, err := run()
@@ -94,7 +93,7 @@ func (c *contender) String() string {
 	return fmt.Sprintf("%6.0f/s, p50 %s, p99 %s, %3.0f µs of CPU each", middle(c.rates), ms(c.took.median()), ms(c.took.quantile(0.99)), middle(c.micros))
 }
 
-// request appends the body of a client's next PUT and tells its path.
+// request appends the body of a client's next PUT to body, and returns its path.
 type request func(client int, serial int64, body []byte) (path string, full []byte)
 
 // putRate is writeRate for PUTs over kept connections to the admin socket.
@@ -117,8 +116,8 @@ func (n *node) putRate(ctx context.Context, clients int, span time.Duration, wri
 	})
 }
 
-// putter puts over one connection. It costs as little as a client can, for it shares the
-// processors with the servers that are measured.
+// putter sends PUTs over one connection. It takes as little CPU time as possible, since it shares
+// the processors with the measured servers.
 type putter struct {
 	conn          net.Conn
 	r             *bufio.Reader
@@ -183,14 +182,3 @@ func writeRate(clients int, span time.Duration, write func(client int) error) (f
 }
 
 func middle(v []float64) float64 { return slices.Sorted(slices.Values(v))[len(v)/2] }
-
-// text returns the body of a GET through the admin socket.
-func (n *node) text(path string) (string, error) {
-	resp, err := n.admin.Get("http://ten" + path)
-	if err != nil {
-		return "", fmt.Errorf("get %s: %w", path, err)
-	}
-	defer resp.Body.Close() //nolint:errcheck // read to its end
-	b, err := io.ReadAll(resp.Body)
-	return string(b), err
-}

@@ -3,26 +3,24 @@ package consensus
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/voters"
 )
 
-// What autopilot goes by, unless Config says otherwise.
 const (
-	DefaultStabilization = 10 * time.Second // healthy for as long before it is given a vote
-	DefaultDeadAfter     = 10 * time.Second // without an answer before its vote is taken away
-	doubtAfter           = 3 * time.Second
-	maxLag               = 4096 // entries behind the leader that still count as caught up
+	doubtAfter = 3 * time.Second // of silence a member is no longer healthy
+	maxLag     = 4096            // entries behind the leader that still count as caught up
 )
 
-// autopilot remembers, while this node leads, since when which member has been healthy.
+// autopilot remembers, while this node leads, since when each member has been healthy, and
+// since when it has been lacking an entry.
 type autopilot struct {
 	mu           sync.Mutex
-	healthySince map[raft.ServerID]time.Time
-	stuck        map[raft.ServerID]stuckMember
+	healthySince map[string]time.Time
+	stuck        map[string]stuckMember
 }
 
 // stuckMember is one whose log lacks entries.
@@ -34,28 +32,26 @@ type stuckMember struct {
 func (p *autopilot) reset() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.healthySince, p.stuck = map[raft.ServerID]time.Time{}, map[raft.ServerID]stuckMember{}
+	p.healthySince, p.stuck = map[string]time.Time{}, map[string]stuckMember{}
 }
 
-// stable notes the health of a member, and reports whether it has been good for long
-// enough.
-func (p *autopilot) stable(id raft.ServerID, h memberHealth, now time.Time, enough time.Duration) bool {
+// noteHealth notes the health of a member, and returns for how long it has been good; false
+// if it is not.
+func (p *autopilot) noteHealth(id string, h voters.Health, now time.Time) (since time.Duration, healthy bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	since, ok := p.healthySince[id]
-	switch {
-	case h != healthyMember:
+	if h != voters.Healthy {
 		delete(p.healthySince, id)
-		return false
-	case !ok:
-		since = now
+		return 0, false
+	}
+	if _, ok := p.healthySince[id]; !ok {
 		p.healthySince[id] = now
 	}
-	return now.Sub(since) >= enough
+	return now.Sub(p.healthySince[id]), true
 }
 
-// follows notes how far the log of a member is that answers, and how far the leader's was.
-func (p *autopilot) follows(id raft.ServerID, lastLog, leaders uint64, now time.Time) {
+// noteLog notes the last entry in the log of a member that answers, and in the leader's.
+func (p *autopilot) noteLog(id string, lastLog, leaders uint64, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch was, ok := p.stuck[id]; {
@@ -71,23 +67,23 @@ func (p *autopilot) follows(id raft.ServerID, lastLog, leaders uint64, now time.
 func (n *Node) StuckSince(id string) time.Time {
 	n.pilot.mu.Lock()
 	defer n.pilot.mu.Unlock()
-	return n.pilot.stuck[raft.ServerID(id)].since
+	return n.pilot.stuck[id].since
 }
 
-// healthOf judges a member by when it last answered; the zero time is never. Nobody can
-// have answered before the term began.
-func healthOf(now, answered, began time.Time, dead time.Duration) memberHealth {
+// healthOf judges a member by when it last answered, the zero time if it never did. Silence counts
+// from the begin of the term: nobody can have answered before.
+func healthOf(now, answered, began time.Time, dead time.Duration) voters.Health {
 	silent := now.Sub(began)
 	if !answered.IsZero() {
 		silent = now.Sub(answered)
 	}
 	switch {
 	case silent >= dead:
-		return deadMember
+		return voters.Dead
 	case silent >= min(doubtAfter, dead/2) || answered.IsZero():
-		return doubtfulMember
+		return voters.Doubtful
 	default:
-		return healthyMember
+		return voters.Healthy
 	}
 }
 
@@ -109,24 +105,27 @@ func (n *Node) lookAfterVoters(ctx context.Context) {
 			continue
 		}
 		n.askMembers()
-		members := n.voterCandidates()
-		change, ok := nextVoterChange(members)
+		members := n.assessMembers()
+		change, ok := voters.NextChange(members)
 		if !ok {
 			n.leaveLead(ctx, members)
 			continue
 		}
-		n.cfg.Logger.Info("changing who votes", "node", change.id, "vote", change.promote)
-		if err := n.changeVoter(ctx, change); err != nil && ctx.Err() == nil {
-			n.cfg.Logger.Warn("could not change who votes", "node", change.id, "vote", change.promote, "error", err)
+		n.cfg.Logger.Info("changing who votes", "node", change.ID, "vote", change.Vote)
+		within, cancel := context.WithTimeout(ctx, configWait)
+		err := n.setVote(within, change.ID, change.Vote)
+		cancel()
+		if err != nil && ctx.Err() == nil {
+			n.cfg.Logger.Warn("could not change who votes", "node", change.ID, "vote", change.Vote, "error", err)
 		}
 	}
 }
 
-// leaveLead hands over if this node leads that is not to vote, and another one could.
-func (n *Node) leaveLead(ctx context.Context, members []voterCandidate) {
-	heir, ok := heirOf(members)
+// leaveLead hands over if this leader is barred from voting and another voter is not.
+func (n *Node) leaveLead(ctx context.Context, members []voters.Member) {
+	heir, ok := voters.Heir(members)
 	for _, m := range members {
-		if m.leader && !m.barred || m.id == heir && m.barred {
+		if m.Leader && !m.Barred || m.ID == heir && m.Barred {
 			return
 		}
 	}
@@ -139,84 +138,65 @@ func (n *Node) leaveLead(ctx context.Context, members []voterCandidate) {
 	}
 }
 
-func (n *Node) changeVoter(ctx context.Context, c voterChange) error {
-	ctx, cancel := context.WithTimeout(ctx, configWait)
-	defer cancel()
-	if c.promote {
-		return n.addVote(ctx, string(c.id))
+// askMembers asks every other member how it is. Nobody has to wait for the answers: see
+// [quorum.contact].
+func (n *Node) askMembers() (answers <-chan bool, asked int) {
+	term, ok := leadingTerm(n.raft)
+	if !ok {
+		return nil, 0
 	}
-	return n.removeVote(ctx, string(c.id))
+	return n.quorum.askAll(otherServers(n.raft, n.id.ID), term)
 }
 
-// askMembers has every other member say how far it is, and returns a channel that is
-// closed when all have answered, or can't.
-func (n *Node) askMembers() <-chan struct{} {
-	done := make(chan struct{})
-	var pending atomic.Int64
-	answered := func(bool) {
-		if pending.Add(-1) == 0 {
-			close(done)
-		}
-	}
-	pending.Add(1) // so that it ends when the last has been asked
-	if term, ok := leadingTerm(n.raft); ok {
-		for _, s := range n.servers() {
-			if string(s.ID) == n.id.ID {
-				continue
-			}
-			pending.Add(1)
-			if !n.quorum.ask(s, term, 0, answered) {
-				answered(false)
-			}
-		}
-	}
-	answered(true)
-	return done
-}
-
-// hearMembers asks all members how they are and waits a while for their answers, for
-// decisions that can't wait until everybody has been heard of by itself.
-func (n *Node) hearMembers(ctx context.Context) {
+// refreshMembers asks all members how they are and waits a while for their answers, for
+// decisions that can't wait for the next look.
+func (n *Node) refreshMembers(ctx context.Context) {
 	timeout := time.NewTimer(askWait)
 	defer timeout.Stop()
-	select {
-	case <-n.askMembers():
-	case <-timeout.C:
-	case <-ctx.Done():
+	answers, asked := n.askMembers()
+	for range asked {
+		select {
+		case <-answers:
+		case <-timeout.C:
+			return
+		case <-ctx.Done():
+			return
+		}
 	}
 }
 
-// voterCandidates returns the members as they are now. Only the leader knows.
-func (n *Node) voterCandidates() []voterCandidate {
+// assessMembers returns the members as they are now. Only the leader knows.
+func (n *Node) assessMembers() []voters.Member {
 	now, last, v := n.cfg.Now(), n.raft.LastIndex(), n.View()
 	servers := n.servers()
-	out := make([]voterCandidate, 0, len(servers))
+	out := make([]voters.Member, 0, len(servers))
 	region := ""
 	if self, ok := v.Node(n.id.ID); ok {
 		region = self.Region
 	}
 	for _, s := range servers {
-		m := voterCandidate{id: s.ID, voter: s.Suffrage == raft.Voter}
-		node, described := v.Node(string(s.ID))
+		m := voters.Member{ID: string(s.ID), Voter: s.Suffrage == raft.Voter}
+		node, described := v.Node(m.ID)
 		if described {
-			m.barred, m.near = !node.Votes(), region != "" && node.Region == region
+			m.Barred, m.Near = !node.Votes(), region != "" && node.Region == region
 		}
-		if string(s.ID) == n.id.ID {
-			m.leader, m.health, m.current, m.stable, m.lastLog = true, healthyMember, true, true, last
+		if m.ID == n.id.ID {
+			m.Leader, m.Health, m.Current, m.Stable, m.LastLog = true, voters.Healthy, true, true, last
 			out = append(out, m)
 			continue
 		}
 		c := n.quorum.contact(s.ID)
-		m.lastLog, m.current = c.lastLog, c.lastLog+maxLag >= last && !c.at.IsZero()
-		m.leaving = !described || node.Eligibility == api.EligibilityDraining
-		m.health = healthOf(now, c.at, n.leases.start(), n.cfg.DeadAfter)
-		if described && node.Status == api.NodeDown && m.health == doubtfulMember {
-			m.health = deadMember // others have noticed as well
+		m.LastLog, m.Current = c.lastLog, c.lastLog+maxLag >= last && !c.at.IsZero()
+		m.Leaving = !described || node.Eligibility == api.EligibilityDraining
+		m.Health = healthOf(now, c.at, n.lead.lastBegan(), n.cfg.DeadAfter)
+		if described && node.Status == api.NodeDown && m.Health == voters.Doubtful {
+			m.Health = voters.Dead // others have noticed as well
 		}
-		if m.health == healthyMember {
-			n.pilot.follows(s.ID, c.lastLog, last, now)
+		if m.Health == voters.Healthy {
+			n.pilot.noteLog(m.ID, c.lastLog, last, now)
 		}
-		m.stable = n.pilot.stable(s.ID, m.health, now, n.cfg.Stabilization)
+		since, healthy := n.pilot.noteHealth(m.ID, m.Health, now)
+		m.Stable = healthy && since >= n.cfg.Stabilization
 		out = append(out, m)
 	}
 	return out

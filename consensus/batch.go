@@ -11,9 +11,9 @@ const (
 	// An entry takes commands up to this many bytes, or one. Bigger ones cost more than
 	// they save: bolt writes the entries beside a new one again.
 	maxEntryBytes = 8 << 10
-	// maxFlights is how many entries Raft may have in hand: less than the room of its
+	// maxEntries is how many entries Raft may have in hand: less than the room of its
 	// channel, so that giving it one never waits.
-	maxFlights = 64
+	maxEntries = 64
 )
 
 // proposal is a command on its way into the log. It holds one of the node's slots.
@@ -27,8 +27,8 @@ type answer struct {
 	err    error
 }
 
-// flight is an entry that has been given to Raft.
-type flight struct {
+// entry is a log entry that Raft was given.
+type entry struct {
 	future    raft.ApplyFuture
 	proposals []proposal
 }
@@ -38,58 +38,55 @@ type flight struct {
 // moment that a write ends, by Raft's own main loop: to wake somebody for it would leave
 // the disk idle, and to form them earlier would close them to those who come meanwhile.
 type batch struct {
-	apply   func(entry []byte) raft.ApplyFuture
-	flights chan flight // in the order of the log; has room for maxFlights
+	apply   func(data []byte) raft.ApplyFuture
+	entries chan entry // in the order of the log; has room for maxEntries
 
-	mu      sync.Mutex
-	waiting []proposal
-	flying  int  // entries given to Raft and not answered
-	writing bool // some of them are not on disk yet
-	closed  bool
-	empty   chan struct{} // closed when closed and nothing flies
+	mu         sync.Mutex
+	waiting    []proposal
+	unanswered int  // entries that Raft has in hand
+	writing    bool // some of them are not on disk yet
+	closed     bool
+	done       chan struct{} // closed when closed and nothing is unanswered
 }
 
 func newBatch(apply func([]byte) raft.ApplyFuture) *batch {
-	return &batch{apply: apply, flights: make(chan flight, maxFlights), empty: make(chan struct{})}
+	return &batch{apply: apply, entries: make(chan entry, maxEntries), done: make(chan struct{})}
 }
 
 // add gives proposals to Raft, now or as soon as what is being written is written. Those
-// that are given at once share that write.
+// that are given at once share that write. Zero proposals are left out.
 func (b *batch) add(some ...proposal) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed {
-		for _, p := range some {
+	for _, p := range some {
+		switch {
+		case p.done == nil:
+		case b.closed:
 			p.done <- answer{err: errClosing}
+		default:
+			b.waiting = append(b.waiting, p)
 		}
-		return
 	}
-	b.waiting = append(b.waiting, some...)
-	if !b.writing {
-		b.send()
-	}
+	b.send()
 }
 
-// written is called when Raft has written entries to disk.
-func (b *batch) written() {
+// entriesWritten is called when Raft has written entries to disk.
+func (b *batch) entriesWritten() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.writing = false
 	b.send()
 }
 
-// answered is called when Raft has answered for an entry, written or not.
-func (b *batch) answered() {
+// entryAnswered is called when Raft has answered for an entry, written or not.
+func (b *batch) entryAnswered() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.flying--
-	if b.closed {
-		b.land()
-		return
-	}
-	b.writing = b.writing && b.flying > 0
-	if !b.writing {
-		b.send()
+	b.unanswered--
+	b.writing = b.writing && b.unanswered > 0
+	b.send()
+	if b.closed && b.unanswered == 0 {
+		close(b.done)
 	}
 }
 
@@ -99,71 +96,73 @@ func (b *batch) answered() {
 func (b *batch) close() <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.closed {
-		b.closed = true
-		for _, p := range b.waiting {
-			p.done <- answer{err: errClosing}
-		}
-		b.waiting = nil
-		b.land()
+	if b.closed {
+		return b.done
 	}
-	return b.empty
+	b.closed = true
+	for _, p := range b.waiting {
+		p.done <- answer{err: errClosing}
+	}
+	b.waiting = nil
+	if b.unanswered == 0 {
+		close(b.done)
+	}
+	return b.done
 }
 
-func (b *batch) land() {
-	if b.flying == 0 {
-		close(b.empty)
-	}
-}
-
+// send gives Raft all that waits and that it has room for, unless it is writing.
 func (b *batch) send() {
-	for len(b.waiting) > 0 && b.flying < maxFlights {
-		n, size := 0, 0
+	if b.writing {
+		return
+	}
+	for len(b.waiting) > 0 && b.unanswered < maxEntries {
+		size := 0
 		var commands [][]byte
-		for n < len(b.waiting) && (n == 0 || size+len(b.waiting[n].command) <= maxEntryBytes) {
-			commands = append(commands, b.waiting[n].command)
-			size += len(b.waiting[n].command)
-			n++
+		for _, p := range b.waiting {
+			if size += len(p.command); len(commands) > 0 && size > maxEntryBytes {
+				break
+			}
+			commands = append(commands, p.command)
 		}
-		sent := b.waiting[:n:n]
-		b.waiting = b.waiting[n:]
+		sent := b.waiting[:len(commands):len(commands)]
+		b.waiting = b.waiting[len(commands):]
 		b.writing = true
-		b.flying++
-		b.flights <- flight{b.apply(state.Entry(commands...)), sent}
+		b.unanswered++
+		b.entries <- entry{b.apply(state.Entry(commands...)), sent}
 	}
 }
 
-// answerAll tells proposers what became of their commands, until the batch is closed and
-// empty.
-func (n *Node) answerAll() {
+// answerProposals gives proposers the results of their commands, until the batch is closed and
+// Raft has answered for all of it.
+func (n *Node) answerProposals() {
 	for {
 		select {
-		case f := <-n.batch.flights:
-			n.answer(f)
-		case <-n.batch.empty:
+		case e := <-n.batch.entries:
+			n.answerEntry(e)
+		case <-n.batch.done:
 			return
 		}
 	}
 }
 
-func (n *Node) answer(f flight) {
-	err := f.future.Error()
+func (n *Node) answerEntry(e entry) {
+	err := e.future.Error()
 	var results []state.Result
 	if err != nil {
 		err = raftError(err)
 	} else {
-		results, _ = f.future.Response().([]state.Result)
+		results, _ = e.future.Response().([]state.Result)
 	}
-	for i, p := range f.proposals {
+	for i, p := range e.proposals {
 		a := answer{err: err}
 		switch {
 		case i < len(results):
 			a.result = results[i]
 		case err == nil: // the latch has tripped before it was applied
-			a.err = stopped(n.latch.tripped())
+			a.err = stopped(n.latch.Err())
 		}
 		p.done <- a
 		<-n.slots
 	}
-	n.batch.answered()
+	n.batch.entryAnswered()
 }

@@ -42,25 +42,25 @@ func TestBatch(t *testing.T) {
 	check("the first goes at once", "a")
 	add("b", "c")
 	check("while it is written others wait", "")
-	b.written()
+	b.entriesWritten()
 	check("then they go together", "b+c")
-	b.answered()
+	b.entryAnswered()
 	add("d")
 	check("an answer to an earlier entry is no write", "")
-	b.written()
+	b.entriesWritten()
 	check("the next write ends", "d")
-	b.written()
+	b.entriesWritten()
 	check("nothing waits", "")
 	add(big, "e", "f", "g")
 	check("an entry has a size", big)
-	b.written()
+	b.entriesWritten()
 	check("the rest", "e+f+g")
 	add("h")
-	b.answered() // b+c
-	b.answered() // d
-	b.answered() // big
+	b.entryAnswered() // b+c
+	b.entryAnswered() // d
+	b.entryAnswered() // big
 	check("one is still in hand", "")
-	b.answered() // e+f+g, that failed and was never written
+	b.entryAnswered() // e+f+g, that failed and was never written
 	check("a failure frees the way", "h")
 }
 
@@ -68,28 +68,28 @@ func TestBatchIsBounded(t *testing.T) {
 	var r fakeRaft
 	b := newBatch(r.apply)
 	var all []proposal
-	for i := range 3 * maxFlights {
+	for i := range 3 * maxEntries {
 		p := proposal{command: bytes.Repeat([]byte{'a' + byte(i%26)}, maxEntryBytes), done: make(chan answer, 1)}
 		all = append(all, p)
 		b.add(p)
 	}
-	b.written()
-	if len(r.entries) != maxFlights || len(b.flights) != maxFlights {
-		t.Fatalf("Raft was given %d entries, want %d", len(r.entries), maxFlights)
+	b.entriesWritten()
+	if len(r.entries) != maxEntries || len(b.entries) != maxEntries {
+		t.Fatalf("Raft was given %d entries, want %d", len(r.entries), maxEntries)
 	}
-	<-b.flights
-	b.answered()
-	if len(r.entries) != maxFlights {
+	<-b.entries
+	b.entryAnswered()
+	if len(r.entries) != maxEntries {
 		t.Fatal("an entry was given to Raft while it writes")
 	}
-	b.written()
-	if len(r.entries) != maxFlights+1 {
+	b.entriesWritten()
+	if len(r.entries) != maxEntries+1 {
 		t.Fatalf("Raft was given %d entries, want one more", len(r.entries))
 	}
 	empty := b.close()
 	late := proposal{done: make(chan answer, 1)}
 	b.add(late)
-	for i, p := range append(all[maxFlights+1:], late) {
+	for i, p := range append(all[maxEntries+1:], late) {
 		select {
 		case a := <-p.done:
 			if api.CodeOf(a.err) != api.CodeUnavailable {
@@ -99,16 +99,16 @@ func TestBatchIsBounded(t *testing.T) {
 			t.Errorf("proposal %d was not refused", i)
 		}
 	}
-	for range maxFlights {
+	for range maxEntries {
 		select {
 		case <-empty:
 			t.Fatal("empty with answers outstanding")
 		default:
 		}
-		b.answered()
+		b.entryAnswered()
 	}
 	<-empty
-	if len(r.entries) != maxFlights+1 {
+	if len(r.entries) != maxEntries+1 {
 		t.Error("an entry was given to Raft after close")
 	}
 	<-b.close()

@@ -12,15 +12,18 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
+	"go.etcd.io/bbolt"
 )
 
 const benchClients = 64
 
 func quiet(dir string) Config {
 	return Config{
-		Dir: dir, Node: api.Node{Name: "bench"}, Reserve: -1, patience: time.Minute,
+		Dir: dir, Node: api.Node{Name: "bench"}, Reserve: -1, Testing: &Testing{Patience: time.Minute},
 		Fatal: func(err error) { panic(err) }, Logger: slog.New(slog.DiscardHandler),
 	}
 }
@@ -66,7 +69,9 @@ func (n *nothing) ApplyBatch(logs []*raft.Log) (r []any) {
 // bareRaft is Raft on bolt and nothing else, set up as ours.
 func bareRaft(b *testing.B) (*raft.Raft, func()) {
 	dir := b.TempDir()
-	store, err := openBolt(filepath.Join(dir, logFile), time.Second)
+	store, err := raftboltdb.New(raftboltdb.Options{
+		Path: filepath.Join(dir, disk.LogName), BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
+	})
 	if err != nil {
 		b.Fatal(err)
 	}

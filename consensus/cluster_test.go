@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -59,10 +61,10 @@ func newTestClusterWith(t testing.TB, n int, change func(*Config)) *testCluster 
 
 func (c *testCluster) add(name string) *member {
 	m := &member{c: c, cut: map[*member]bool{}, openCtx: context.Background()}
-	m.cfg = testConfig(c.t, c.t.TempDir())
+	m.cfg = testConfig(c.t, memberDir(c.t))
 	m.cfg.Node.Name = name
 	m.cfg.Stabilization, m.cfg.DeadAfter, m.cfg.lookEvery = 50*time.Millisecond, time.Second, 20*time.Millisecond
-	m.cfg.tune = func(rc *raft.Config) {
+	m.cfg.Testing.Tune = func(rc *raft.Config) {
 		rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = 300*time.Millisecond, 300*time.Millisecond, 300*time.Millisecond
 	}
 	m.cfg.Authorize = func(Actor, *state.Command) error { return nil }
@@ -88,6 +90,22 @@ func (c *testCluster) add(name string) *member {
 	defer c.mu.Unlock()
 	c.members = append(c.members, m)
 	return m
+}
+
+// memberDir returns a directory for a member, in memory if there is room. On a disk that other tests
+// use, one sync can outlast the short timeouts and depose the leader. Benchmarks measure the disk.
+func memberDir(t testing.TB) string {
+	const memory = "/dev/shm"
+	var fs syscall.Statfs_t
+	if _, measures := t.(*testing.B); measures || syscall.Statfs(memory, &fs) != nil || api.Size(fs.Bavail)*api.Size(fs.Bsize) < api.GiB {
+		return t.TempDir()
+	}
+	dir, err := os.MkdirTemp(memory, "consensus-")
+	if err != nil {
+		return t.TempDir()
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	return dir
 }
 
 // id returns the member's id, running or not.
@@ -314,7 +332,7 @@ func (c *testCluster) await(what string, done func() bool) {
 // awaitVoters waits until as many members as n should have give their votes.
 func (c *testCluster) awaitVoters(n int) {
 	c.t.Helper()
-	want := min(n, maxVoters)
+	want := min(n, 5)
 	if want%2 == 0 {
 		want--
 	}

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
@@ -35,16 +37,19 @@ type Config struct {
 	// reached it. A cluster of one needs neither.
 	Forward   func(ctx context.Context, leader string, batch []Forwarded) ([]ForwardResult, error)
 	ReadIndex func(ctx context.Context, leader string) (uint64, error)
-	// Authorize decides, on the leader, whether what another node forwards is allowed to
-	// the one on whose behalf it does; nil allows nothing but what nodes say of themselves.
-	// The command is nil for what is none: see [Node.AuthorizeActor].
+	// Authorize decides, on the leader, whether an actor may have a command that another node
+	// forwards; nil allows nothing but what nodes say of themselves. The command is nil when the
+	// actor asks for something that is none: see [Node.AuthorizeActor].
 	Authorize func(Actor, *state.Command) error
+	// Export changes the state on its way into a snapshot file, and Import on its way out of one.
+	// Default: no change.
+	Export, Import func(*state.View) *state.View
+	// LeaseTTL is for how long [Node.GrantLease] grants. Default 10 s.
+	LeaseTTL time.Duration
 	// Stabilization is how long a server must be healthy before it is given a vote, and
 	// DeadAfter how long it must be silent before a healthy one gets its vote. Default
 	// 10 s each.
 	Stabilization, DeadAfter time.Duration
-	// LeaseTTL is for how long [Node.GrantLease] grants. Default 10 s.
-	LeaseTTL time.Duration
 	// LockWait is how long Open waits for another process to let go of Dir. Default 1 s.
 	LockWait time.Duration
 	// Below LowWater bytes of free space writes are refused. Reserve bytes are kept in a
@@ -58,17 +63,34 @@ type Config struct {
 	Now        func() time.Time      // default: time.Now
 	Registerer prometheus.Registerer // default: no metrics
 
-	// What tests need: to come between Raft and its files, to change Raft's settings, and
-	// to give a loaded machine's disk more time than stuckAfter.
-	wrap     func(rawStore) rawStore
-	tune     func(*raft.Config)
-	patience time.Duration
-	// How often the leader looks at its members.
-	lookEvery time.Duration
-
-	// Testing is what simulations change; nil on every server.
+	// Testing is nil on every server.
 	Testing *Testing
+	// lookEvery is how often the leader looks at its members. Default 1 s.
+	lookEvery time.Duration
+	// openLog lets tests come between Raft and its file; see [disk.Config].
+	openLog func(open func() (disk.LogFile, error)) (disk.LogFile, error)
 }
+
+// The defaults of a [Config].
+const (
+	DefaultLeaseTTL      = 10 * time.Second
+	DefaultStabilization = 10 * time.Second
+	DefaultDeadAfter     = 10 * time.Second
+)
+
+// Testing lets tests and simulations come between a node and its machine.
+type Testing struct {
+	// OpenLog opens the store of Raft's log, term and vote, instead of a file in dir.
+	OpenLog func(dir string) (LogFile, error)
+	// Tune changes Raft's settings.
+	Tune func(*raft.Config)
+	// Patience is how long the disk may keep Raft waiting. A loaded machine needs more than the
+	// default, stuckAfter, and so does false time, which goes on while a machine is stopped.
+	Patience time.Duration
+}
+
+// LogFile holds Raft's log, term and vote.
+type LogFile disk.LogFile
 
 // Transport carries Raft's messages between nodes.
 type Transport interface {
@@ -77,33 +99,21 @@ type Transport interface {
 	raft.WithClose
 }
 
-const defaultSpace = 64 * api.MiB
-
 func (c *Config) setDefaults() {
-	c.Testing.apply(c)
-	setDefault(&c.LockWait, time.Second)
-	setDefault(&c.patience, stuckAfter)
-	setDefault(&c.lookEvery, time.Second)
 	setDefault(&c.LeaseTTL, DefaultLeaseTTL)
 	setDefault(&c.Stabilization, DefaultStabilization)
 	setDefault(&c.DeadAfter, DefaultDeadAfter)
-	setDefault(&c.LowWater, defaultSpace)
-	setDefault(&c.Reserve, defaultSpace)
+	setDefault(&c.lookEvery, time.Second)
+	setDefault(&c.LowWater, 64*api.MiB)
+	setDefault(&c.Reserve, 64*api.MiB)
 	c.LowWater, c.Reserve = max(c.LowWater, 0), max(c.Reserve, 0)
-	if c.FreeSpace == nil {
-		c.FreeSpace = freeSpace
-	}
+	c.Testing = new(*cmp.Or(c.Testing, &Testing{})) // a copy, because nodes may share the caller's
+	setDefault(&c.Testing.Patience, stuckAfter)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.Now == nil {
 		c.Now = time.Now
-	}
-	if c.wrap == nil {
-		c.wrap = func(s rawStore) rawStore { return s }
-	}
-	if c.tune == nil {
-		c.tune = func(*raft.Config) {}
 	}
 	c.Node.SetDefaults()
 }
@@ -130,8 +140,8 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// raftConfig returns Raft's settings for a node. The time-outs suit a network: a
-// cluster of one does not wait for them, see [Node.campaign].
+// raftConfig returns Raft's settings for a node. A cluster of one does not wait for the time-outs,
+// see [Node.electSelf].
 func raftConfig(id string, log *slog.Logger, notify chan<- bool) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = raft.ServerID(id)
@@ -143,13 +153,13 @@ func raftConfig(id string, log *slog.Logger, notify chan<- bool) *raft.Config {
 	rc.SnapshotThreshold = 8192
 	rc.SnapshotInterval = 20 * time.Second // between looks whether it is time for one
 	rc.NoLegacyTelemetry = true
-	rc.ShutdownOnRemove = false // a node that is removed says so, and is stopped by its owner
-	// Followers notice a dead leader after 1 to 3 s, and the two of three that it takes to
-	// elect the next after 2.0 s (p50) or 2.8 s (p99). Shorter would be quicker, and make a
-	// machine that is starved of CPU for a second lose an election for it.
+	rc.ShutdownOnRemove = false // the owner of a removed node stops it, see [Node.Removed]
+	// Followers notice a dead leader after 1 to 3 s. Two of three have to notice it to elect the
+	// next: 2.0 s (p50), 2.8 s (p99). With shorter time-outs a leader that is starved of CPU for a
+	// second would lose the leadership.
 	rc.HeartbeatTimeout = time.Second
 	rc.ElectionTimeout = time.Second
-	// Only how soon a leader that is cut off notices: consistent reads don't build on it.
+	// This decides only how soon a leader that is cut off notices: consistent reads don't need it.
 	rc.LeaderLeaseTimeout = time.Second
 	return rc
 }

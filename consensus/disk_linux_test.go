@@ -37,9 +37,17 @@ func fillDisk(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 	defer f.Close() //nolint:errcheck // a test's file
-	if err := fill(f, int64(api.GiB)); !errors.Is(err, syscall.ENOSPC) {
+	for err == nil {
+		_, err = f.Write(make([]byte, 4096))
+	}
+	if !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("the disk is not full: %v", err)
 	}
+}
+
+func holdsReserve(n *Node) bool {
+	_, err := os.Stat(filepath.Join(n.raftDir(), "reserve"))
+	return err == nil
 }
 
 func TestARealDiskRunsFull(t *testing.T) {
@@ -49,7 +57,7 @@ func TestARealDiskRunsFull(t *testing.T) {
 	cfg.LowWater, cfg.Reserve = 4*api.MiB, 4*api.MiB
 	n := open(t, cfg)
 	putServices(t, n, 0, 10)
-	if err := n.disk.tend(); err != nil || !n.disk.holdsReserve() {
+	if err := n.disk.TendReserve(); err != nil || !holdsReserve(n) {
 		t.Fatalf("no reserve: %v", err)
 	}
 	fillDisk(t, hog)
@@ -60,7 +68,7 @@ func TestARealDiskRunsFull(t *testing.T) {
 
 	// To start again Raft has to write, and finds the room that the reserve gives up.
 	n = open(t, cfg)
-	if n.disk.holdsReserve() {
+	if holdsReserve(n) {
 		t.Error("the reserve was not given up")
 	}
 	if _, ok := n.View().Service("s9"); !ok {
@@ -73,7 +81,7 @@ func TestARealDiskRunsFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	putService(t, n, service("more"))
-	if err := n.disk.tend(); err != nil || !n.disk.holdsReserve() {
+	if err := n.disk.TendReserve(); err != nil || !holdsReserve(n) {
 		t.Errorf("the reserve was not taken back: %v", err)
 	}
 }
@@ -84,11 +92,11 @@ func TestReserveSavesAWriteOnAFullDisk(t *testing.T) {
 	cfg := testConfig(t, filepath.Join(disk, "ten"))
 	cfg.LowWater, cfg.Reserve = -1, 4*api.MiB // nothing is refused
 	n := open(t, cfg)
-	if err := n.disk.tend(); err != nil || !n.disk.holdsReserve() {
+	if err := n.disk.TendReserve(); err != nil || !holdsReserve(n) {
 		t.Fatalf("no reserve: %v", err)
 	}
 	fillDisk(t, filepath.Join(disk, "hog"))
-	for i := 0; n.disk.holdsReserve(); i++ { // until the log needs a page more
+	for i := 0; holdsReserve(n); i++ { // until the log needs a page more
 		putServices(t, n, i, i+1)
 	}
 	putService(t, n, service("after"))

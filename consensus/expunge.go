@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -16,11 +17,11 @@ import (
 // keyExpunged is where Expunge notes what it was last done for.
 const keyExpunged = "Expunged"
 
-// Expunge makes this node's files hold nothing that was in the state before, and is not now:
-// the log's entries up to now and older snapshots go, and the log's file is written anew. It is
-// done once for each mark, also when a crash comes between. An error may pass by itself.
+// Expunge removes from this node's files all that the state no longer holds: the log's entries
+// up to now, older snapshots, and the deleted data in the log's file. Further calls with the same mark
+// do nothing, also after a restart. After an error the next call may succeed.
 func (n *Node) Expunge(ctx context.Context, mark uint64) error {
-	if done, err := n.files.GetUint64([]byte(keyExpunged)); err == nil && done == mark {
+	if done, err := n.disk.GetUint64([]byte(keyExpunged)); err == nil && done == mark {
 		return nil
 	}
 	select {
@@ -33,11 +34,11 @@ func (n *Node) Expunge(ctx context.Context, mark uint64) error {
 	if err := n.expunge(ctx); err != nil {
 		return fmt.Errorf("expunge what the state no longer holds: %w", err)
 	}
-	return n.files.SetUint64([]byte(keyExpunged), mark)
+	return n.disk.SetUint64([]byte(keyExpunged), mark)
 }
 
 func (n *Node) expunge(ctx context.Context) error {
-	upTo := n.fsm.lastApplied()
+	upTo, _ := n.fsm.position()
 	err := n.call(ctx, func() error {
 		err := n.raft.Snapshot().Error()
 		if errors.Is(err, raft.ErrNothingNewToSnapshot) {
@@ -48,39 +49,14 @@ func (n *Node) expunge(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	stored, err := n.snapshots.List()
-	if err != nil {
+	if err := n.disk.Expunge(upTo); err != nil {
 		return err
 	}
-	if len(stored) == 0 || stored[0].Index < upTo {
-		return fmt.Errorf("there is no snapshot up to entry %d yet", upTo)
-	}
-	first, err := n.files.FirstIndex()
-	if err != nil {
-		return err
-	}
-	// Entry upTo stays: a follower that has it needs no snapshot.
-	if 0 < first && first < upTo {
-		if err := n.files.DeleteRange(first, upTo-1); err != nil {
-			return err
-		}
-	}
-	for _, s := range stored[1:] {
-		if err := os.RemoveAll(filepath.Join(n.disk.dir, "snapshots", s.ID)); err != nil {
-			return err
-		}
-	}
-	if err := removeBackups(n.cfg.Dir); err != nil {
-		return err
-	}
-	if n.writeAnew == nil { // in a simulation
-		return nil
-	}
-	return n.writeAnew()
+	return removeBackups(n.cfg.Dir)
 }
 
-// sealedSecret is how a secret of the cluster, sealed with the one before, begins in the log
-// and in snapshots. What users write has its quotation marks escaped.
+// sealedSecret begins a secret of the cluster, sealed with the one before, in the log and in
+// snapshots. Users can't write it: their quotation marks are escaped.
 var sealedSecret = []byte(`"sealed":"`)
 
 // removeBackups removes the copies that [Recover] has made while the cluster's secret was being
@@ -115,17 +91,18 @@ func holds(path string, want []byte) (bool, error) {
 		return false, err
 	}
 	defer f.Close() //nolint:errcheck // only read
-	b, kept := make([]byte, 64<<10), 0
+	r := bufio.NewReaderSize(f, 64<<10)
 	for {
-		read, err := f.Read(b[kept:])
-		if bytes.Contains(b[:kept+read], want) {
+		b, err := r.Peek(r.Size())
+		if bytes.Contains(b, want) {
 			return true, nil
 		}
 		if errors.Is(err, io.EOF) {
 			return false, nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return false, err
 		}
-		kept = copy(b, b[max(0, kept+read-len(want)+1):kept+read])
+		_, _ = r.Discard(len(b) - len(want) + 1) // they are there
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
@@ -65,7 +66,7 @@ func TestExpunge(t *testing.T) {
 	var saved bytes.Buffer
 	needle := rotateIn(t, n, func() *Node {
 		snapshot()
-		if _, err := n.SnapshotSave(t.Context(), &saved); err != nil {
+		if err := n.SaveSnapshot(t.Context(), &saved); err != nil {
 			t.Fatal(err)
 		}
 		closeNode(t, n) // its cluster is recovered while the secret is being replaced
@@ -101,18 +102,18 @@ func TestExpunge(t *testing.T) {
 	if n.Index() != index || n.View().Hash() != hash {
 		t.Errorf("after a start: index %d, want %d, or another state", n.Index(), index)
 	}
-	first, _ := n.files.FirstIndex()
+	first, _ := n.disk.FirstIndex()
 	putServices(t, n, 12, 14)
 	if err := n.Expunge(t.Context(), 7); err != nil {
 		t.Fatal(err)
 	}
-	if again, _ := n.files.FirstIndex(); again != first {
+	if again, _ := n.disk.FirstIndex(); again != first {
 		t.Error("it was done twice for one mark")
 	}
 	if err := n.Expunge(t.Context(), 8); err != nil {
 		t.Fatal(err)
 	}
-	if again, _ := n.files.FirstIndex(); again <= first {
+	if again, _ := n.disk.FirstIndex(); again <= first {
 		t.Error("it was not done for the next mark")
 	}
 }
@@ -132,7 +133,7 @@ func TestExpungeKeepsOtherBackups(t *testing.T) {
 	if err := n.Expunge(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(filepath.Join(r.Backup, logFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(r.Backup, disk.LogName)); err != nil {
 		t.Error(err)
 	}
 }

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,7 +16,7 @@ const (
 	MaxForwarded      = 1000                  // commands in a request
 	MaxForwardedBytes = 1 << 20               // of their encoding; one command may be bigger
 	maxForwards       = 4                     // requests under way
-	forwardPause      = 20 * time.Millisecond // a command's wait for the one under way before there is another
+	forwardPause      = 20 * time.Millisecond // that commands wait for an answer before another request is sent
 	maxForwardWaiting = 4 * 1000              // commands that wait for a request
 	forwardWait       = 10 * time.Second
 	lastForwardWait   = 2 * time.Second // when the node closes
@@ -28,33 +29,33 @@ func WithActor(ctx context.Context, a Actor) context.Context {
 	return context.WithValue(ctx, actorKey{}, a)
 }
 
-// ActorOf returns on whose behalf a context's writes are; nobody's if it does not say.
+// ActorOf returns the actor of a context's writes; the zero Actor if there is none.
 func ActorOf(ctx context.Context) Actor {
 	a, _ := ctx.Value(actorKey{}).(Actor)
 	return a
 }
 
-// submit has a command committed, wherever the leader is: by local, if it is this node.
-// It returns once the command's effect is visible here.
-func (n *Node) submit(ctx context.Context, c *state.Command, local func(context.Context, *state.Command) (state.Result, error)) (state.Result, error) {
+// submit has a command committed, wherever the leader is. It returns once the command's effect is
+// visible here.
+func (n *Node) submit(ctx context.Context, c *state.Command) (state.Result, error) {
 	n.View().Trim(c)
 	return atLeader(ctx, n,
-		func() (state.Result, error) { return local(ctx, c) },
+		func() (state.Result, error) { return n.propose(ctx, c) },
 		func(leader string) (state.Result, error) { return n.forward(ctx, leader, c) })
 }
 
 func (n *Node) forward(ctx context.Context, leader string, c *state.Command) (state.Result, error) {
 	if n.cfg.Forward == nil {
-		return state.Result{}, errNotLeader()
+		return state.Result{}, errNotLeader
 	}
-	if err := n.readable(leader, c); err != nil {
+	if err := n.checkReadable(leader, c); err != nil {
 		return state.Result{}, err
 	}
 	b, err := c.Encode()
 	if err != nil {
 		return state.Result{}, err
 	}
-	call := &forwardCall{Forwarded{Command: b, Actor: ActorOf(ctx)}, make(chan forwardAnswer, 1)}
+	call := &forwardCall{Forwarded{Command: b, Actor: ActorOf(ctx)}, make(chan answer, 1)}
 	if err := n.forwarder.add(leader, call); err != nil {
 		return state.Result{}, err
 	}
@@ -65,16 +66,16 @@ func (n *Node) forward(ctx context.Context, leader string, c *state.Command) (st
 		}
 		return a.result, n.awaitIndex(ctx, a.result.Index)
 	case <-ctx.Done():
-		if n.forwarder.drop(leader, call) {
+		if n.forwarder.withdraw(call) {
 			return state.Result{}, waited(ctx, "forward write")
 		}
 		return state.Result{}, waited(ctx, "forward write, which may still happen")
 	}
 }
 
-// readable refuses what a leader of an older version can't read, in words: the leader could
-// only say that it does not know some field.
-func (n *Node) readable(leader string, c *state.Command) error {
+// checkReadable refuses a command that a leader of an older version can't read. The leader itself
+// could only answer that it does not know some field.
+func (n *Node) checkReadable(leader string, c *state.Command) error {
 	view := n.View()
 	if l, ok := view.Node(leader); ok && l.StateVersion < c.Needs() {
 		return view.Allows(c)
@@ -82,11 +83,11 @@ func (n *Node) readable(leader string, c *state.Command) error {
 	return nil
 }
 
-// fullWait is how long a node whose disk is full may take to apply what the leader has: it can't
-// write that down before somebody has freed some space.
+// fullWait is how long a node may take to apply what the leader has, before its own disk is looked
+// at: a node whose disk is full can't write that down until somebody has freed some space.
 const fullWait = 3 * time.Second
 
-// awaitIndex waits until this node has applied what the leader has.
+// awaitIndex waits until this node has applied what the leader has applied.
 func (n *Node) awaitIndex(ctx context.Context, index uint64) error {
 	if index == 0 || n.View().Index() >= index {
 		return nil
@@ -96,7 +97,7 @@ func (n *Node) awaitIndex(ctx context.Context, index uint64) error {
 	cancel()
 	if err != nil && n.DiskFull() {
 		return api.Errorf(api.CodeTimeout, "the disk of %s is full, and this server takes no changes until there is room: "+
-			"free some space, or ask another server", n.disk.dir)
+			"free some space, or ask another server", n.raftDir())
 	}
 	if err == nil {
 		return nil
@@ -110,12 +111,7 @@ func (n *Node) awaitIndex(ctx context.Context, index uint64) error {
 // forwardCall is a command that waits for the leader's answer.
 type forwardCall struct {
 	Forwarded
-	done chan forwardAnswer // takes one without a reader
-}
-
-type forwardAnswer struct {
-	result state.Result
-	err    error
+	done chan answer // takes one without a reader
 }
 
 // forwarder sends commands to the leader. While some are on their way those that come
@@ -125,16 +121,16 @@ type forwardAnswer struct {
 type forwarder struct {
 	send func(ctx context.Context, leader string, batch []Forwarded) ([]ForwardResult, error)
 
-	ctx    context.Context // ends with the node
-	cancel context.CancelFunc
-	flying sync.WaitGroup
+	ctx     context.Context // ends with the node
+	cancel  context.CancelFunc
+	sending sync.WaitGroup
 
-	mu      sync.Mutex
-	closed  bool
-	leader  string // of those that wait
-	waiting []*forwardCall
-	flights int
-	pause   *time.Timer // until another request is sent for those that wait; nil if none is to be
+	mu       sync.Mutex
+	closed   bool
+	leader   string // of those that wait
+	waiting  []*forwardCall
+	requests int         // under way
+	pause    *time.Timer // until another request is sent for those that wait; nil if none is to be
 }
 
 func newForwarder(send func(context.Context, string, []Forwarded) ([]ForwardResult, error)) *forwarder {
@@ -150,63 +146,66 @@ func (f *forwarder) add(leader string, c *forwardCall) error {
 		return errClosing
 	}
 	if len(f.waiting) >= maxForwardWaiting {
-		return &api.Error{
-			Code: api.CodeUnavailable, RetryAfter: api.Seconds(1),
-			Message: fmt.Sprintf("forward write: %d writes wait for the leader already", len(f.waiting)),
-		}
+		return unavailable("forward write: %d writes wait for the leader already", len(f.waiting))
 	}
 	if leader != f.leader {
-		f.refuse(errNotLeader()) // what waits for the last one is for its callers to repeat
+		f.failWaiting(errNotLeader) // what waits for the last one is for its callers to repeat
 		f.leader = leader
 	}
 	f.waiting = append(f.waiting, c)
-	f.launch()
+	f.planRequest()
 	return nil
 }
 
-// launch sends what waits: at once if nothing is under way, else in a while. The caller
+// planRequest has what waits sent: at once if nothing is under way, else in a while. The caller
 // holds the lock.
-func (f *forwarder) launch() {
+func (f *forwarder) planRequest() {
 	switch {
 	case len(f.waiting) == 0 || f.closed:
-	case f.flights == 0:
-		f.depart()
-	case f.flights < maxForwards && f.pause == nil:
+	case f.requests == 0:
+		f.startRequest()
+	case f.requests < maxForwards && f.pause == nil:
 		f.pause = time.AfterFunc(forwardPause, func() {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.pause = nil
 			if len(f.waiting) > 0 && !f.closed {
-				f.depart()
+				f.startRequest()
 			}
 		})
 	}
 }
 
-func (f *forwarder) depart() {
-	f.flights++
-	f.flying.Go(f.fly)
+func (f *forwarder) startRequest() {
+	f.requests++
+	f.sending.Go(f.sendWaiting)
 }
 
-// drop takes c back, if it is not on its way yet.
-func (f *forwarder) drop(leader string, c *forwardCall) bool {
+// sendWaiting sends one request with what waits.
+func (f *forwarder) sendWaiting() {
+	if leader, calls := f.takeWaiting(); len(calls) > 0 {
+		f.request(leader, calls)
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if leader != f.leader {
-		return false
-	}
-	for i, w := range f.waiting {
-		if w == c {
-			f.waiting = append(f.waiting[:i:i], f.waiting[i+1:]...)
-			return true
-		}
-	}
-	return false
+	f.requests--
+	f.planRequest()
 }
 
-func (f *forwarder) refuse(err error) {
+// withdraw takes c back, if it is not on its way yet.
+func (f *forwarder) withdraw(c *forwardCall) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	i := slices.Index(f.waiting, c)
+	if i >= 0 {
+		f.waiting = slices.Delete(f.waiting, i, i+1)
+	}
+	return i >= 0
+}
+
+func (f *forwarder) failWaiting(err error) {
 	for _, c := range f.waiting {
-		c.done <- forwardAnswer{err: err}
+		c.done <- answer{err: err}
 	}
 	f.waiting = nil
 }
@@ -216,28 +215,16 @@ func (f *forwarder) refuse(err error) {
 func (f *forwarder) close() {
 	f.mu.Lock()
 	f.closed = true
-	f.refuse(errClosing)
+	f.failWaiting(errClosing)
 	f.mu.Unlock()
 	end := time.AfterFunc(lastForwardWait, f.cancel)
 	defer end.Stop()
-	f.flying.Wait()
+	f.sending.Wait()
 	f.cancel()
 }
 
-// fly sends what waits, until nothing does or others are under way.
-func (f *forwarder) fly() {
-	for {
-		leader, calls := f.take()
-		if len(calls) > 0 {
-			f.round(leader, calls)
-		}
-		if f.landed() {
-			return
-		}
-	}
-}
-
-func (f *forwarder) take() (leader string, calls []*forwardCall) {
+// takeWaiting returns the calls that go with the next request.
+func (f *forwarder) takeWaiting() (leader string, calls []*forwardCall) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	n, size := 0, 0
@@ -250,23 +237,12 @@ func (f *forwarder) take() (leader string, calls []*forwardCall) {
 		f.pause.Stop()
 		f.pause = nil
 	}
-	f.launch()
+	f.planRequest()
 	return f.leader, calls
 }
 
-// landed reports whether there is nothing left to do for a request that was answered.
-func (f *forwarder) landed() bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.flights == 1 && len(f.waiting) > 0 {
-		return false
-	}
-	f.flights--
-	f.launch()
-	return true
-}
-
-func (f *forwarder) round(leader string, calls []*forwardCall) {
+// request sends calls to the leader, and gives each its answer.
+func (f *forwarder) request(leader string, calls []*forwardCall) {
 	batch := make([]Forwarded, len(calls))
 	for i, c := range calls {
 		batch[i] = c.Forwarded
@@ -283,11 +259,10 @@ func (f *forwarder) round(leader string, calls []*forwardCall) {
 		err = api.Errorf(api.CodeInternal, "forward write to the leader: got %d results for %d commands", len(results), len(calls))
 	}
 	for i, c := range calls {
-		if err != nil {
-			c.done <- forwardAnswer{err: err}
-			continue
+		a := answer{err: err}
+		if err == nil {
+			a.result, a.err = results[i].decode()
 		}
-		res, err := results[i].decode()
-		c.done <- forwardAnswer{res, err}
+		c.done <- a
 	}
 }

@@ -15,7 +15,7 @@ func BenchmarkForward(b *testing.B) {
 		b.Run(fmt.Sprintf("clients=%d", clients), func(b *testing.B) {
 			c := newTestClusterWith(b, 3, func(cfg *Config) {
 				cfg.Logger = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{Level: slog.LevelError}))
-				cfg.tune = nil // the time-outs of real clusters
+				cfg.Testing.Tune = nil // the time-outs of real clusters
 			})
 			f := c.followers()[0]
 			var n atomic.Int64

@@ -35,7 +35,7 @@ func (l *leaderStub) send(ctx context.Context, _ string, batch []Forwarded) ([]F
 }
 
 func newCall(size int) *forwardCall {
-	return &forwardCall{Forwarded{Command: json.RawMessage(strings.Repeat(" ", size))}, make(chan forwardAnswer, 1)}
+	return &forwardCall{Forwarded{Command: json.RawMessage(strings.Repeat(" ", size))}, make(chan answer, 1)}
 }
 
 // While as many requests as may be are under way, what comes shares the next.
@@ -114,7 +114,7 @@ func TestForwardingFails(t *testing.T) {
 	if a := <-waits.done; !neverHappened(a.err) {
 		t.Errorf("what waited for the last leader: got %v", a.err)
 	}
-	if f.drop("leader", waits) || !f.drop("next", next) || f.drop("next", next) {
+	if f.withdraw(waits) || !f.withdraw(next) || f.withdraw(next) {
 		t.Error("what waits can be taken back once, nothing else can")
 	}
 	for range maxForwards {

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
 // fsm is what Raft sees of the state. It decides nothing.
 type fsm struct {
 	store   *state.Store
-	latch   *latch
+	latch   *disk.Latch
 	now     func() time.Time
 	applied func(time.Duration) // told how long each batch took
 	// busy is set while the state is being changed. That may take a while on a starved
@@ -57,7 +58,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 // apply applies entries that have not been. The caller holds the lock.
 func (f *fsm) apply(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
-	if f.latch.tripped() != nil {
+	if f.latch.Err() != nil {
 		return out
 	}
 	entries := make([][]byte, 0, len(logs))
@@ -72,7 +73,7 @@ func (f *fsm) apply(logs []*raft.Log) []any {
 	results, err := f.store.Apply(entries...)
 	f.applied(f.now().Sub(start))
 	if err != nil {
-		f.latch.trip(fmt.Errorf("apply log up to entry %d: %w", logs[len(logs)-1].Index, err))
+		f.latch.Trip(fmt.Errorf("apply log up to entry %d: %w", logs[len(logs)-1].Index, err))
 	}
 	for i, l := range logs {
 		f.last = l.Index
@@ -81,6 +82,18 @@ func (f *fsm) apply(logs []*raft.Log) []any {
 		}
 	}
 	return out
+}
+
+// replay applies entries of the log, from one to another. The caller holds the lock.
+func (f *fsm) replay(log raft.LogStore, from, to uint64) error {
+	for i := from; i <= to; i++ {
+		l := new(raft.Log)
+		if err := log.GetLog(i, l); err != nil {
+			return fmt.Errorf("read log entry %d: %w", i, err)
+		}
+		f.apply([]*raft.Log{l})
+	}
+	return nil
 }
 
 // Snapshot implements raft.FSM. Raft labels it with the last entry that it had applied,
@@ -102,7 +115,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	defer f.mu.Unlock()
 	f.busy.Store(true)
 	defer f.busy.Store(false)
-	index, term := snapshotEnd(r)
+	index, term := disk.SnapshotEnd(r)
 	if index > 0 && index <= f.last {
 		f.ahead = max(f.ahead, f.last)
 	} else {
@@ -118,18 +131,12 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 	return f.restored(index, term)
 }
 
-// lastApplied returns the last entry of which the state knows.
-func (f *fsm) lastApplied() uint64 {
+// position returns the last entry of which the state knows, and how often a snapshot has replaced
+// the state.
+func (f *fsm) position() (last uint64, restores int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.last
-}
-
-// replaced returns how often the state was replaced by a snapshot.
-func (f *fsm) replaced() int {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.restores
+	return f.last, f.restores
 }
 
 // snapshot is a version of the state to be written out.

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,37 +10,30 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
-
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/internal/durable"
 )
 
-// identity is who a node is, for the life of its directory: the content of node.json.
-type identity struct {
-	ID string `json:"id"`
-	// ClusterID is empty until the node has founded a cluster or asked to join one.
+const identityFile = "node.json"
+
+// Identity is who the node of a directory is, for the life of the directory: the content of
+// node.json.
+type Identity struct {
+	ID string `json:"id"` // a UUID
+	// ClusterID is a UUID, or empty until the node has founded a cluster or asked to join one.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Bootstrapping is set until the new cluster has its first entries. It is what tells
-	// a first start that was cut short, which may start over, from a node whose log
-	// somebody has taken away, which must not begin a new history under its old name.
+	// Bootstrapping is set until the new cluster has its first entries. It distinguishes a first
+	// start that was cut short, and may start over, from a node whose log somebody has taken
+	// away: that must not begin a new history under its old name.
 	Bootstrapping bool `json:"bootstrapping,omitempty"`
 	// Joining is set until the node has been a member of the cluster, for the same reason.
 	Joining bool `json:"joining,omitempty"`
-	// Gone are the ids of the members without which the cluster was recovered here. Those who are
-	// members all the same, since the recovery was taken back, are none of them.
-	Gone []string `json:"gone,omitempty"`
-}
-
-const identityFile = "node.json"
-
-// Identity is who the node of a directory is.
-type Identity struct {
-	ID        string // a UUID
-	ClusterID string // a UUID, or empty: it belongs to no cluster yet
-	// Member is set once it has been part of its cluster. From then on it needs its log.
-	Member bool
+	// Member says that the node has been part of its cluster, and needs its log. Only [Identify] sets it.
+	Member bool `json:"-"`
 	// Gone are the ids of the members without which [Recover] made this node a cluster. They may
-	// still be one, and must not lead this node.
-	Gone []string
+	// still be one, and must not lead this node. They stay listed when the recovery was taken back
+	// and they are members again.
+	Gone []string `json:"gone,omitempty"`
 }
 
 // Identify returns who the node of dir is, before [Open], which certificates and join
@@ -50,15 +44,13 @@ func Identify(dir string) (Identity, error) {
 	}
 	id, err := parseIdentity(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := os.Stat(filepath.Join(dir, raftDirName, logFile)); err == nil {
+		if _, err := os.Stat(filepath.Join(dir, raftDirName, disk.LogName)); err == nil {
 			return Identity{}, errLostIdentity(dir)
 		}
 		id, err = mintIdentity(dir)
 	}
-	if err != nil {
-		return Identity{}, err
-	}
-	return Identity{id.ID, id.ClusterID, id.ClusterID != "" && !id.Joining && !id.Bootstrapping, id.Gone}, nil
+	id.Member = id.ClusterID != "" && !id.Joining && !id.Bootstrapping
+	return id, err
 }
 
 // JoinAnew says how a server that is no member of the cluster becomes one. What its instances
@@ -73,21 +65,21 @@ const foundAnew = "move raft and node.json out of .ten in its data directory to 
 // loadIdentity reads dir's identity, or mints one if dir has none. A node that belongs
 // to no cluster founds one, or joins the one named. hasLog says whether the log beside it
 // holds anything; the caller holds its lock.
-func loadIdentity(dir string, hasLog bool, join string) (identity, error) {
+func loadIdentity(dir string, hasLog bool, join string) (Identity, error) {
 	id, err := parseIdentity(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		if hasLog {
-			return identity{}, errLostIdentity(dir)
+			return Identity{}, errLostIdentity(dir)
 		}
 		id, err = mintIdentity(dir)
 	}
 	if err != nil {
-		return identity{}, err
+		return Identity{}, err
 	}
 	path, log := filepath.Join(dir, identityFile), filepath.Join(dir, raftDirName)
 	switch {
 	case id.ClusterID == "" && hasLog:
-		return identity{}, fmt.Errorf("read identity %s: it names no cluster, but %s holds a log: "+
+		return Identity{}, fmt.Errorf("read identity %s: it names no cluster, but %s holds a log: "+
 			"%s", path, log, foundAnew)
 	case id.ClusterID == "" && join == "":
 		id.ClusterID, id.Bootstrapping = uuid.NewString(), true
@@ -96,10 +88,10 @@ func loadIdentity(dir string, hasLog bool, join string) (identity, error) {
 		id.ClusterID, id.Joining = join, true
 		return id, id.save(dir)
 	case join != "" && join != id.ClusterID:
-		return identity{}, fmt.Errorf("join cluster %s: this node belongs to cluster %s, says %s: "+
+		return Identity{}, fmt.Errorf("join cluster %s: this node belongs to cluster %s, says %s: "+
 			"%s", join, id.ClusterID, path, JoinAnew)
 	case !id.Bootstrapping && !id.Joining && !hasLog:
-		return identity{}, fmt.Errorf("read identity %s: node %s of cluster %s has lost its log in %s: "+
+		return Identity{}, fmt.Errorf("read identity %s: node %s of cluster %s has lost its log in %s: "+
 			"put it back, or %s", path, id.ID, id.ClusterID, log, foundAnew)
 	}
 	return id, nil
@@ -110,22 +102,19 @@ func errLostIdentity(dir string) error {
 		"put it back, or %s", filepath.Join(dir, raftDirName), filepath.Join(dir, identityFile), foundAnew)
 }
 
-func parseIdentity(dir string) (identity, error) {
+func parseIdentity(dir string) (Identity, error) {
 	path := filepath.Join(dir, identityFile)
 	b, err := os.ReadFile(path) //nolint:gosec // the node's own directory
 	if err != nil {
-		return identity{}, fmt.Errorf("read identity: %w", err)
+		return Identity{}, fmt.Errorf("read identity: %w", err)
 	}
-	var id identity
+	var id Identity
 	if err := json.Unmarshal(b, &id); err != nil {
-		return identity{}, fmt.Errorf("read identity %s: %w", path, err)
+		return Identity{}, fmt.Errorf("read identity %s: %w", path, err)
 	}
-	for _, s := range []string{id.ID, id.ClusterID} {
-		if s == "" && id.ID != "" {
-			continue // no cluster yet
-		}
+	for _, s := range []string{id.ID, cmp.Or(id.ClusterID, id.ID)} {
 		if _, err := uuid.Parse(s); err != nil {
-			return identity{}, fmt.Errorf("read identity %s: %q is not an id: %w", path, s, err)
+			return Identity{}, fmt.Errorf("read identity %s: %q is not an id: %w", path, s, err)
 		}
 	}
 	return id, nil
@@ -133,28 +122,28 @@ func parseIdentity(dir string) (identity, error) {
 
 // mintIdentity gives dir a node id, or returns the one that somebody else has just given
 // it: two first starts at once become one node.
-func mintIdentity(dir string) (identity, error) {
-	id := identity{ID: uuid.NewString()}
+func mintIdentity(dir string) (Identity, error) {
+	id := Identity{ID: uuid.NewString()}
 	temp := "." + id.ID + ".new"
 	if err := id.write(filepath.Join(dir, temp)); err != nil {
-		return identity{}, err
+		return Identity{}, err
 	}
 	err := os.Link(filepath.Join(dir, temp), filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrExist) {
 		err = nil
 	}
 	if err = errors.Join(err, os.Remove(filepath.Join(dir, temp)), durable.SyncDir(dir)); err != nil {
-		return identity{}, fmt.Errorf("mint identity: %w", err)
+		return Identity{}, fmt.Errorf("mint identity: %w", err)
 	}
 	return parseIdentity(dir)
 }
 
 // save replaces node.json so that after a crash it is the old one or the new one.
-func (id identity) save(dir string) error {
+func (id Identity) save(dir string) error {
 	return id.write(filepath.Join(dir, identityFile))
 }
 
-func (id identity) write(path string) error {
+func (id Identity) write(path string) error {
 	b, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("save identity: %w", err)

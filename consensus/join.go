@@ -41,19 +41,19 @@ func (n *Node) self() api.Node {
 
 // joinCluster waits until this node is a member and knows what the leader knew then.
 func (n *Node) joinCluster(ctx context.Context) error {
-	asked, stop := make(chan error, 1), context.CancelFunc(func() {})
-	// One that ended after it had been added asks once more: the answer tells where the
+	asked := make(chan error, 1)
+	asking, stop := context.WithCancel(ctx)
+	defer stop()
+	// A node that ended after it had been added asks once more: the answer tells where the
 	// others are, which its state does not yet.
 	if n.cfg.Join.Ask != nil {
-		var asking context.Context
-		asking, stop = context.WithCancel(ctx)
 		n.workers.Go(func() { asked <- n.askToJoin(asking) })
 	}
-	defer stop()
-	if err := n.wait(ctx, "to be added to the cluster", n.isMember, asked); err != nil {
-		return fmt.Errorf("join cluster %s: %w", n.id.ClusterID, err)
+	err := n.waitUntil(ctx, "to be added to the cluster", n.isMember, asked)
+	if err == nil {
+		err = n.waitUntil(ctx, "to know what the leader knows", n.hasCaughtUp, nil)
 	}
-	if err := n.wait(ctx, "to know what the leader knows", n.hasCaughtUp, nil); err != nil {
+	if err != nil {
 		return fmt.Errorf("join cluster %s: %w", n.id.ClusterID, err)
 	}
 	if got := n.View().ClusterID(); got != n.id.ClusterID {
@@ -64,27 +64,26 @@ func (n *Node) joinCluster(ctx context.Context) error {
 }
 
 func (n *Node) askToJoin(ctx context.Context) error {
-	said := ""
+	logged := ""
 	for {
 		err := n.cfg.Join.Ask(ctx, n.self())
 		if err == nil || errors.Is(err, ErrRefused) || ctx.Err() != nil {
 			return err
 		}
-		if err.Error() != said {
-			said = err.Error()
+		if err.Error() != logged {
+			logged = err.Error()
 			n.cfg.Logger.Warn("asking to join the cluster failed, trying again", "error", err)
 		}
-		select {
-		case <-time.After(joinPause):
-		case <-ctx.Done():
+		if !n.pause(ctx, joinPause) {
 			return ctx.Err()
 		}
 	}
 }
 
-// wait returns once done reports true, and says now and then that it is waiting. It looks
-// whenever anything changes.
-func (n *Node) wait(ctx context.Context, what string, done func() bool, failed <-chan error) error {
+// waitUntil returns once done reports true, or with what comes from failed. It logs now and then
+// what it waits for. It looks whenever the state changes, and ten times between two looks at the
+// members: Raft does not tell who becomes one.
+func (n *Node) waitUntil(ctx context.Context, what string, done func() bool, failed <-chan error) error {
 	progress, look := time.NewTicker(joinProgress), time.NewTicker(n.cfg.lookEvery/10)
 	defer progress.Stop()
 	defer look.Stop()
@@ -95,7 +94,7 @@ func (n *Node) wait(ctx context.Context, what string, done func() bool, failed <
 		}
 		select {
 		case <-v.Changed():
-		case <-look.C: // Raft does not tell who becomes a member
+		case <-look.C:
 		case err := <-failed:
 			if err != nil {
 				return err
@@ -103,8 +102,8 @@ func (n *Node) wait(ctx context.Context, what string, done func() bool, failed <
 			failed = nil
 		case <-progress.C:
 			n.cfg.Logger.Info("waiting "+what, "index", v.Index(), "raft_index", n.raft.AppliedIndex())
-		case <-n.latch.done:
-			return n.latch.err
+		case <-n.latch.Done():
+			return n.latch.Err()
 		case <-n.closing:
 			return errClosing
 		case <-ctx.Done():
@@ -119,53 +118,51 @@ func (n *Node) isMember() bool {
 	return ok
 }
 
-// looksUntilRemoved is how often in a row this node must not find itself a member. A leader
-// of an earlier version takes out a member that has moved, and adds it again.
-const looksUntilRemoved = 15
+// CaughtUp returns a channel that is closed once this node has heard of a leader and has
+// applied what was committed then. Before that it serves what it knew when it stopped.
+func (n *Node) CaughtUp() <-chan struct{} { return n.caughtUp }
 
-func (n *Node) hasCaughtUp() bool {
+func (n *Node) hasCaughtUp() bool { return isClosed(n.caughtUp) }
+
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-n.caughtUp:
+	case <-c:
 		return true
 	default:
 		return false
 	}
 }
 
-// CaughtUp returns a channel that is closed once this node has heard of a leader and has
-// applied what was committed then. Until that it serves what it knew when it stopped.
-func (n *Node) CaughtUp() <-chan struct{} { return n.caughtUp }
+// looksUntilRemoved is how often in a row this node must not find itself a member. A leader
+// of an earlier version takes out a member that has moved, and adds it again.
+const looksUntilRemoved = 15
 
 // Removed returns a channel that is closed when this node learns that it is no longer a
 // member: it has been removed for good.
 func (n *Node) Removed() <-chan struct{} { return n.removed }
 
-// noticeRemoval closes removed when this node was a member and is none for a while.
+// noticeRemoval closes removed when this node was a member and has not been one for a while.
 func (n *Node) noticeRemoval() {
 	if n.isMember() {
-		n.wasMember, n.missed = true, 0
+		n.wasMember, n.timesMissed = true, 0
 		return
 	}
-	if n.missed++; !n.wasMember || n.missed < looksUntilRemoved || n.raft.State() == raft.Leader {
+	n.timesMissed++
+	if !n.wasMember || n.timesMissed < looksUntilRemoved || n.raft.State() == raft.Leader || isClosed(n.removed) {
 		return
 	}
-	select {
-	case <-n.removed:
-	default:
-		n.cfg.Logger.Warn("this node has been removed from its cluster", "cluster", n.id.ClusterID)
-		close(n.removed)
-	}
+	n.cfg.Logger.Warn("this node has been removed from its cluster", "cluster", n.id.ClusterID)
+	close(n.removed)
 }
 
-// settle does what a node does in the background after its start: it catches up with the
-// leader, and then tells the cluster what it is.
-func (n *Node) settle(ctx context.Context) {
+// catchUp learns from the leader what is committed, and then tells the cluster what this node is.
+func (n *Node) catchUp(ctx context.Context) {
 	for {
 		v, err := n.ConsistentView(ctx)
 		if err == nil {
 			close(n.caughtUp)
 			if id := v.ClusterID(); id != "" && id != n.id.ClusterID {
-				n.latch.trip(fmt.Errorf("catch up: the leader is of cluster %s, %s says %s", id, identityFile, n.id.ClusterID))
+				n.latch.Trip(fmt.Errorf("catch up: the leader is of cluster %s, %s says %s", id, identityFile, n.id.ClusterID))
 			}
 			break
 		}
@@ -176,7 +173,7 @@ func (n *Node) settle(ctx context.Context) {
 	for {
 		_, err := n.DescribeNode(ctx, n.self())
 		if err == nil {
-			n.describeWhole(ctx)
+			n.completeDescription(ctx)
 			return
 		}
 		n.cfg.Logger.Warn("what this node is could not be updated, trying again", "error", err)
@@ -188,9 +185,9 @@ func (n *Node) settle(ctx context.Context) {
 
 const describePause = 2 * time.Second
 
-// describeWhole tells the cluster, once all its members can read it, what this node has left out
-// of its description for them.
-func (n *Node) describeWhole(ctx context.Context) {
+// completeDescription tells the cluster what this node has left out of its description, as soon as
+// all members can read that.
+func (n *Node) completeDescription(ctx context.Context) {
 	for self := n.self(); ; {
 		have, ok := n.View().Node(self.ID)
 		if !ok || have.Votes() == self.Votes() && maps.Equal(have.Lacks, self.Lacks) {

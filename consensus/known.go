@@ -8,20 +8,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A leader that has missed answers offers entries that its follower has had for long, and
-// has replaced by a snapshot. Raft's follower then looks for the entry before them, finds
-// none, and refuses: the leader goes back further, and ends with a snapshot that is older
-// than what the follower has. So what is certainly here is taken out of such messages first.
-// What is committed is the same everywhere (Raft's Leader Completeness).
-
-// sift hands on what comes in, until ctx ends.
-func (n *Node) sift(ctx context.Context, in <-chan raft.RPC) <-chan raft.RPC {
+// filterMessages hands the leader's messages to Raft, without the entries that are certainly here,
+// until ctx ends. A leader that has missed answers offers entries again which its follower has
+// replaced by a snapshot. Raft's follower then looks for the entry before them, finds none, and
+// refuses: the leader goes back further, and ends with a snapshot that is older than what the
+// follower has. Committed entries may be taken out: they are the same everywhere (Raft's Leader
+// Completeness).
+func (n *Node) filterMessages(ctx context.Context, in <-chan raft.RPC) <-chan raft.RPC {
 	out := make(chan raft.RPC)
 	n.workers.Go(func() {
 		for {
 			select {
 			case rpc := <-in:
-				if n.answered(rpc) {
+				if n.answerKnown(rpc) {
 					continue
 				}
 				select {
@@ -37,8 +36,9 @@ func (n *Node) sift(ctx context.Context, in <-chan raft.RPC) <-chan raft.RPC {
 	return out
 }
 
-// answered takes out of a message what is known, and answers one in which nothing is new.
-func (n *Node) answered(rpc raft.RPC) bool {
+// answerKnown takes known entries out of a message. A snapshot that holds nothing new it answers
+// itself, and returns true.
+func (n *Node) answerKnown(rpc raft.RPC) bool {
 	r := n.begun.Load()
 	if r == nil {
 		return false
@@ -46,12 +46,12 @@ func (n *Node) answered(rpc raft.RPC) bool {
 	switch m := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if len(m.Entries) > 0 || m.PrevLogEntry > 0 { // else a heartbeat
-			n.skipKnown(r, m)
+			n.trimKnown(r, m)
 		}
 	case *raft.InstallSnapshotRequest:
-		if have, term := n.known(r); m.Term == r.CurrentTerm() && m.LastLogIndex <= have {
+		if have, term := n.lastKnown(r); m.Term == r.CurrentTerm() && m.LastLogIndex <= have {
 			if m.LastLogIndex == have {
-				n.agree(have, term, m.LastLogTerm)
+				n.checkTerm(have, term, m.LastLogTerm)
 			}
 			_, _ = io.Copy(io.Discard, rpc.Reader) // what follows on the connection is another message
 			rpc.Respond(&raft.InstallSnapshotResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: m.ProtocolVersion}, Term: m.Term, Success: true}, nil)
@@ -61,19 +61,19 @@ func (n *Node) answered(rpc raft.RPC) bool {
 	return false
 }
 
-func (n *Node) skipKnown(r *raft.Raft, m *raft.AppendEntriesRequest) {
-	// Raft takes as committed whatever else its log holds up to there, which may be another
-	// leader's and about to be replaced.
+func (n *Node) trimKnown(r *raft.Raft, m *raft.AppendEntriesRequest) {
+	// Raft takes all of its log up to that index for committed. What the message does not cover
+	// may be from another leader, and about to be replaced.
 	m.LeaderCommitIndex = min(m.LeaderCommitIndex, m.PrevLogEntry+uint64(len(m.Entries)))
-	if first, err := n.files.FirstIndex(); err != nil || m.PrevLogEntry >= first && first > 0 {
+	if first, err := n.disk.FirstIndex(); err != nil || m.PrevLogEntry >= first && first > 0 {
 		return // Raft finds what it looks for
 	}
-	index, term := n.known(r)
+	index, term := n.lastKnown(r)
 	if m.PrevLogEntry >= index {
 		return
 	}
 	at := index - m.PrevLogEntry - 1
-	if at < uint64(len(m.Entries)) && m.Term >= r.CurrentTerm() && !n.agree(index, term, m.Entries[at].Term) {
+	if at < uint64(len(m.Entries)) && m.Term >= r.CurrentTerm() && !n.checkTerm(index, term, m.Entries[at].Term) {
 		return
 	}
 	for len(m.Entries) > 0 && m.Entries[0].Index <= index {
@@ -82,24 +82,24 @@ func (n *Node) skipKnown(r *raft.Raft, m *raft.AppendEntriesRequest) {
 	m.PrevLogEntry, m.PrevLogTerm = index, term
 }
 
-// agree trips the latch if the leader has another entry than the one that is known here. Then
-// a snapshot ends there that this node restored as the leader, and that no other had when it
-// lost the leadership: the cluster went on without it.
-func (n *Node) agree(index, term, leaders uint64) bool {
+// checkTerm trips the latch if the leader has another entry at an index than this node. That entry
+// is then the end of a snapshot that this node restored as the leader. It lost the leadership
+// before any other node had the snapshot, and the cluster went on without it.
+func (n *Node) checkTerm(index, term, leaders uint64) bool {
 	if term != leaders {
-		n.latch.trip(fmt.Errorf("follow the leader: entry %d is of term %d here, of term %d there: this node has restored a snapshot "+
+		n.latch.Trip(fmt.Errorf("follow the leader: entry %d is of term %d here, of term %d there: this node has restored a snapshot "+
 			"that the cluster did not take over: %s", index, term, leaders, JoinAnew))
 	}
 	return term == leaders
 }
 
-// known returns the last entry that is here and certainly committed; 0 for none.
-func (n *Node) known(r *raft.Raft) (index, term uint64) {
-	if stored, err := n.snapshots.List(); err == nil && len(stored) > 0 {
+// lastKnown returns the last entry that this node has and that is certainly committed; 0 for none.
+func (n *Node) lastKnown(r *raft.Raft) (index, term uint64) {
+	if stored, err := n.disk.Snapshots.List(); err == nil && len(stored) > 0 {
 		index, term = stored[0].Index, stored[0].Term
 	}
 	var l raft.Log
-	if committed := r.CommitIndex(); committed > index && n.files.GetLog(committed, &l) == nil {
+	if committed := r.CommitIndex(); committed > index && n.disk.GetLog(committed, &l) == nil {
 		return committed, l.Term
 	}
 	return index, term

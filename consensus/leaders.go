@@ -6,24 +6,23 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/tenement-fleet/tenement/api"
 )
 
 // patienceForLeader is how long after the leader was lost requests still wait for the
 // next one: an election takes 2 to 3 s. From then on they are refused at once.
 const patienceForLeader = 5 * time.Second
 
-// leaders is what this node knows of who leads.
+// leaders is what this node has seen of leaders.
 type leaders struct {
 	now  func() time.Time
-	self string // is no leader to be remembered
+	self string // this node
 
 	mu      sync.Mutex
 	id      string        // of the last leader that was not this node
-	contact time.Time     // when a leader was heard of before the last was lost
+	contact time.Time     // when that one was last heard of, once it is lost
 	lost    time.Time     // when the last leader was lost, or the node began; zero while there is one
-	leads   bool          // the leader is, or was at last, this node
-	known   bool          // there has been one since the node began
+	leads   bool          // this node is the last leader
+	known   bool          // there has been a leader since the node began
 	changed chan struct{} // closed and replaced by every change
 }
 
@@ -31,8 +30,8 @@ func newLeaders(self string, now func() time.Time) *leaders {
 	return &leaders{self: self, now: now, lost: now(), changed: make(chan struct{})}
 }
 
-// saw is Raft's observer. It is called by Raft's own goroutines and must not wait.
-func (l *leaders) saw(o *raft.Observation) bool {
+// observe is Raft's observer. It is called by Raft's own goroutines and must not wait.
+func (l *leaders) observe(o *raft.Observation) bool {
 	if leader, ok := o.Data.(raft.LeaderObservation); ok {
 		l.set(string(leader.LeaderID), o.Raft.LastContact())
 	}
@@ -56,8 +55,8 @@ func (l *leaders) set(id string, contact time.Time) {
 	l.changed = make(chan struct{})
 }
 
-// state returns a channel closed by the next change, and how much longer it is worth
-// waiting for a leader: 0 when it was lost too long ago.
+// state returns a channel that the next change closes, and how much longer it is worth
+// waiting for a leader: 0 when the last was lost too long ago.
 func (l *leaders) state() (changed <-chan struct{}, wait time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,14 +71,11 @@ func (l *leaders) state() (changed <-chan struct{}, wait time.Duration) {
 func (n *Node) PreviousLeader() (id string, contact time.Time) {
 	n.leaders.mu.Lock()
 	defer n.leaders.mu.Unlock()
-	if n.leaders.id == "" {
-		return "", time.Time{}
-	}
 	return n.leaders.id, n.leaders.contact
 }
 
-// Stale reports whether this node has lost the leader, and since when it has heard of no
-// change: zero if it has known no leader since it started.
+// Stale reports whether this node has lost the leader, and from when its state is; the zero time if
+// it has known no leader since it started.
 func (n *Node) Stale() (asOf time.Time, stale bool) {
 	if _, _, ok := n.Leader(); ok {
 		return time.Time{}, false
@@ -89,7 +85,7 @@ func (n *Node) Stale() (asOf time.Time, stale bool) {
 	defer l.mu.Unlock()
 	switch {
 	case l.lost.IsZero():
-		return l.now(), true // it is just being noticed
+		return l.now(), true // Raft is just noticing the loss
 	case !l.known:
 		return time.Time{}, true
 	case l.leads || l.contact.IsZero():
@@ -105,26 +101,12 @@ func (n *Node) Leader() (id, address string, ok bool) {
 	return string(i), string(a), i != ""
 }
 
-// LastContact returns when this node last heard from a leader; now, if it leads.
-func (n *Node) LastContact() time.Time {
-	if n.IsLeader() {
-		return n.cfg.Now()
-	}
-	return n.raft.LastContact()
-}
-
 // Term returns Raft's current term, which grows with every election.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 
-var errNoLeader = &api.Error{
-	Code: api.CodeUnavailable, RetryAfter: api.Seconds(1),
-	Message: "find leader: there is no leader: most of the voting servers can't be reached, or are electing one",
-}
-
-// atLeader calls local when this node leads, else remote with the leader's id, and again
-// at the next leader as long as it is certain that the call had no effect: [ErrNotLeader]
-// says so. It gives up after patienceForLeader, and at once when there has been no leader
-// for as long.
+// atLeader calls local if this node leads, and otherwise remote with the leader's id. As long as the
+// error says that the call had certainly no effect, see [neverHappened], it tries again at the next
+// leader. It gives up after patienceForLeader, and at once when there has been no leader for as long.
 func atLeader[T any](ctx context.Context, n *Node, local func() (T, error), remote func(leader string) (T, error)) (T, error) {
 	if n.IsLeader() {
 		if out, err := local(); err == nil || !neverHappened(err) {
@@ -144,14 +126,14 @@ func atLeader[T any](ctx context.Context, n *Node, local func() (T, error), remo
 		} else if id, _, ok := n.Leader(); ok && id != n.id.ID {
 			out, err = remote(id)
 		} else {
-			tried = false // none, or it is this node, which is about to be ready
+			tried = false // there is no leader, or it is this node, which is about to be ready
 		}
 		err = Unavailable(err)
 		switch {
 		case err == nil || !neverHappened(err):
 			return out, err
-		case n.latch.tripped() != nil:
-			return out, stopped(n.latch.tripped())
+		case n.latch.Err() != nil:
+			return out, stopped(n.latch.Err())
 		case !tried && wait == 0:
 			return out, err
 		}
@@ -170,11 +152,19 @@ func atLeader[T any](ctx context.Context, n *Node, local func() (T, error), remo
 			return out, err
 		case <-n.closing:
 			return out, errClosing
-		case <-n.latch.done:
-			return out, stopped(n.latch.err)
+		case <-n.latch.Done():
+			return out, stopped(n.latch.Err())
 		}
 		again.Stop()
 	}
 }
 
 const leaderPause = 50 * time.Millisecond
+
+// LastContact returns when this node last heard from a leader; now, if it leads.
+func (n *Node) LastContact() time.Time {
+	if n.IsLeader() {
+		return n.cfg.Now()
+	}
+	return n.raft.LastContact()
+}

@@ -17,13 +17,17 @@ type leadership struct {
 	leading bool
 	changed chan struct{} // closed and replaced by every change
 	term    atomic.Uint64 // in which it leads, or 0; for the hot path
+
+	began  time.Time            // the last term in which it led
+	leases map[string]time.Time // when the node has granted which other a lease in that term
 }
 
 // begin makes the node the leader of a term, unless that has ended meanwhile.
-func (l *leadership) begin(ctx context.Context, term uint64) {
+func (l *leadership) begin(ctx context.Context, term uint64, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if ctx.Err() == nil {
+		l.began, l.leases = now, map[string]time.Time{}
 		l.set(true)
 		l.term.Store(term)
 	}
@@ -42,6 +46,13 @@ func (l *leadership) set(leading bool) {
 	l.term.Store(0)
 	close(l.changed)
 	l.changed = make(chan struct{})
+}
+
+// lastBegan returns when the last term began in which the node led.
+func (l *leadership) lastBegan() time.Time {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.began
 }
 
 // IsLeader reports whether this node leads and has applied all that was committed
@@ -74,7 +85,7 @@ func (n *Node) Barrier(ctx context.Context) error {
 }
 
 // followLeadership does nothing but take what Raft says about leadership, for Raft waits
-// until it is taken. The barrier of a new term has a goroutine of its own.
+// until it is taken. Each new term is entered in a goroutine of its own.
 func (n *Node) followLeadership(ctx context.Context) {
 	endTerm := func() {}
 	defer func() { endTerm() }()
@@ -84,18 +95,14 @@ func (n *Node) followLeadership(ctx context.Context) {
 			endTerm()
 			n.lead.end()
 			if leading {
-				endTerm = n.beginTerm(ctx)
+				term, cancel := context.WithCancel(ctx)
+				endTerm = cancel
+				n.workers.Go(func() { n.enterTerm(term) })
 			}
 		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-func (n *Node) beginTerm(ctx context.Context) (end context.CancelFunc) {
-	term, end := context.WithCancel(ctx)
-	n.workers.Go(func() { n.enterTerm(term) })
-	return end
 }
 
 // enterTerm makes the node a leader that may act, as soon as it knows all that earlier
@@ -106,17 +113,16 @@ func (n *Node) enterTerm(ctx context.Context) {
 		err := n.Barrier(ctx)
 		if now, leading := leadingTerm(n.raft); err == nil && leading && now == term {
 			n.quorum.forget()
-			n.leases.begin(n.cfg.Now())
 			n.countServers()
-			n.lead.begin(ctx, term)
+			n.lead.begin(ctx, term, n.cfg.Now())
 			return
 		}
-		select {
-		case <-time.After(tick):
-			n.cfg.Logger.Warn("barrier of a new term failed, trying again", "error", err)
-		case <-n.closing:
+		if !n.pause(ctx, barrierPause) {
 			return
-		case <-ctx.Done():
 		}
+		n.cfg.Logger.Warn("barrier of a new term failed, trying again", "error", err)
 	}
 }
+
+// barrierPause is between two tries to enter a term.
+const barrierPause = 500 * time.Millisecond

@@ -2,39 +2,12 @@ package consensus
 
 import (
 	"context"
-	"sync"
 	"time"
 )
 
-const (
-	// DefaultLeaseTTL is how long a node may go on without hearing from the leader.
-	DefaultLeaseTTL = 10 * time.Second
-	// The leader waits longer by one part of as many: clocks run at different speeds.
-	leaseMargin = 10
-)
-
-// leases is when the leader granted which node a lease. It is not replicated: a new
-// leader counts from the begin of its term, for its predecessor can't have granted one
-// later.
-type leases struct {
-	mu      sync.Mutex
-	began   time.Time // the term
-	granted map[string]time.Time
-}
-
-// begin starts a term.
-func (l *leases) begin(now time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.began, l.granted = now, map[string]time.Time{}
-}
-
-// start returns when the last term of this node as the leader began.
-func (l *leases) start() time.Time {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.began
-}
+// leaseMargin is the part of a lease by which the leader waits longer: clocks run at different
+// speeds.
+const leaseMargin = 10
 
 // GrantLease lets a node keep its single-writer instances for the time that both sides
 // have agreed on, counted by the node from before it asked. The leader proves, after it
@@ -42,33 +15,34 @@ func (l *leases) start() time.Time {
 func (n *Node) GrantLease(ctx context.Context, node string) error {
 	term := n.leadsIn()
 	if term == 0 {
-		return errNotLeader()
+		return errNotLeader
 	}
-	// The node counts from before it asked, which was before this. And it is noted first:
+	// The node counts from before it asked, which was before this. And the lease is noted first:
 	// when the answer is lost on its way the node may have the lease or not.
-	n.leases.grant(node, n.cfg.Now())
+	n.lead.noteLease(node, n.cfg.Now())
 	return n.stillLeads(ctx, term)
 }
 
-func (l *leases) grant(node string, now time.Time) {
+func (l *leadership) noteLease(node string, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.granted != nil && now.After(l.granted[node]) {
-		l.granted[node] = now
+	if now.After(l.leases[node]) {
+		l.leases[node] = now
 	}
 }
 
 // LeaseEnded reports whether a lease that the node may have from any leader has ended at
-// the given time. Only the leader knows.
+// the given time. Only the leader knows. Leases are not replicated: a new leader counts from the
+// begin of its term, for its predecessor can't have granted one later.
 func (n *Node) LeaseEnded(node string, now time.Time) bool {
 	if !n.IsLeader() {
 		return false
 	}
-	n.leases.mu.Lock()
-	defer n.leases.mu.Unlock()
-	last := n.leases.began
-	if g := n.leases.granted[node]; g.After(last) {
-		last = g
+	n.lead.mu.Lock()
+	defer n.lead.mu.Unlock()
+	last := n.lead.began
+	if granted := n.lead.leases[node]; granted.After(last) {
+		last = granted
 	}
-	return !last.IsZero() && !now.Before(last.Add(n.cfg.LeaseTTL+n.cfg.LeaseTTL/leaseMargin))
+	return !now.Before(last.Add(n.cfg.LeaseTTL + n.cfg.LeaseTTL/leaseMargin))
 }

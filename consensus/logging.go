@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// routine is what Raft warns of although it is how it works: a follower is asked where
-// it stands by being offered what it can't take yet.
+// routine holds warnings of Raft about its everyday work: a leader finds out where a follower
+// stands by offering entries that the follower can't take yet.
 var routine = map[string]bool{
 	"failed to get previous log":                 true,
 	"appendEntries rejected, sending older logs": true,
@@ -22,68 +22,65 @@ var routine = map[string]bool{
 // raftLogger hands Raft's log lines to log.
 func raftLogger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: "raft", Level: hclog.Debug, Output: io.Discard})
-	l.RegisterSink(&slogSink{log: log, said: make(map[string]*saying)})
+	l.RegisterSink(&slogSink{log: log, logged: map[string]*logged{}})
 	return l
 }
 
-// quietFor is for how long Raft does not repeat itself: about a peer that can't be
-// reached it has something to say several times a second.
+// quietFor is how long a message is not repeated: Raft complains several times a second about a
+// peer that can't be reached.
 const quietFor = 30 * time.Second
 
 type slogSink struct {
 	log *slog.Logger
 
-	mu   sync.Mutex
-	said map[string]*saying // by message; Raft has a few dozen
+	mu     sync.Mutex
+	logged map[string]*logged // by message; Raft has a few dozen
 }
 
-type saying struct {
-	at    time.Time
-	again int // times since
+// logged is a message that was logged.
+type logged struct {
+	at      time.Time
+	leftOut int // times since
 }
 
-// repeats reports whether a message was said just now, and if not, how often it was left
+// repeats reports whether a message was logged just now, and if not, how often it was left
 // out since.
-func (s *slogSink) repeats(msg string) (again int, repeated bool) {
+func (s *slogSink) repeats(msg string) (leftOut int, repeated bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
-	last := s.said[msg]
+	last := s.logged[msg]
 	if last != nil && now.Sub(last.at) < quietFor {
-		last.again++
+		last.leftOut++
 		return 0, true
 	}
 	if last != nil {
-		again = last.again
+		leftOut = last.leftOut
 	}
-	s.said[msg] = &saying{at: now}
-	return again, false
+	s.logged[msg] = &logged{at: now}
+	return leftOut, false
 }
 
-// Accept implements hclog.SinkAdapter. What Raft calls information is for those who
-// debug it: its elections and snapshots are everyday life. What it calls an error is a
-// peer's, not this node's: what ends this node is said by the latch.
+// Accept implements hclog.SinkAdapter. Raft's information is for those who debug it: elections and
+// snapshots are everyday life. Raft's errors are warnings here, for they are about peers: an error
+// that ends this node trips the latch.
 func (s *slogSink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	l := slog.LevelDebug
-	switch level {
-	case hclog.Warn, hclog.Error:
+	if level >= hclog.Warn && !routine[msg] {
 		l = slog.LevelWarn
-	}
-	if routine[msg] {
-		l = slog.LevelDebug
 	}
 	ctx := context.Background()
 	if !s.log.Enabled(ctx, l) {
 		return
 	}
-	again, repeated := s.repeats(msg)
+	leftOut, repeated := s.repeats(msg)
 	if repeated && l > slog.LevelDebug {
 		return
 	}
 	attrs := make([]any, 0, len(args)+4)
 	attrs = append(attrs, "component", name)
-	if again > 0 {
-		attrs = append(attrs, "left_out", again)
+	if leftOut > 0 {
+		attrs = append(attrs, "left_out", leftOut)
 	}
 	for _, a := range args {
 		switch a := a.(type) {

@@ -56,7 +56,7 @@ func testConfig(t testing.TB, dir string) Config {
 		Dir:     dir,
 		Node:    api.Node{Name: "node-a", Isolations: []api.Isolation{api.IsolationProcess}},
 		Fatal:   func(err error) { t.Errorf("fatal: %v", err) },
-		Reserve: api.MiB, patience: time.Minute,
+		Reserve: api.MiB, Testing: &Testing{Patience: time.Minute},
 		Logger: slog.New(slog.NewTextHandler(testWriter{t}, nil)),
 	}
 }

@@ -4,25 +4,27 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
+	"github.com/tenement-fleet/tenement/consensus/voters"
 )
 
 // Member is a server as Raft knows it.
 type Member struct {
 	ID, Address   string
 	Voter, Leader bool
-	// LastLog is the last entry in its log and LastContact when it was asked for it: only
-	// the leader knows, the zero value means it has not answered in this term.
+	// LastLog is the last entry in the server's log, and LastContact is when the server was asked
+	// for it. Only the leader knows them of others. They are zero without an answer in this term.
 	LastLog     uint64
 	LastContact time.Time
 }
 
-// HeardOf returns when the newest question was sent to which a node has answered, to this
-// one as its leader. Raft asks over connections of its own.
+// HeardOf returns when this node, as the leader, has sent the newest question that another one has
+// answered. Raft asks over connections of its own.
 func (n *Node) HeardOf(id string) time.Time { return n.quorum.contact(raft.ServerID(id)).at }
 
 // Members returns the servers of the cluster, as far as this node knows.
@@ -47,12 +49,12 @@ func (n *Node) Members() []Member {
 func (n *Node) servers() []raft.Server { return n.raft.GetConfiguration().Configuration().Servers }
 
 func (n *Node) server(id string) (raft.Server, bool) {
-	for _, s := range n.servers() {
-		if string(s.ID) == id {
-			return s, true
-		}
+	servers := n.servers()
+	i := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == id })
+	if i < 0 {
+		return raft.Server{}, false
 	}
-	return raft.Server{}, false
+	return servers[i], true
 }
 
 // configWait bounds the wait for Raft to take up a change of the members.
@@ -64,31 +66,34 @@ const configWait = 5 * time.Second
 // an address at which another member is.
 func (n *Node) AddMember(ctx context.Context, node api.Node) error {
 	if !n.IsLeader() {
-		return errNotLeader()
+		return errNotLeader
 	}
-	node.SetDefaults()
-	if err := node.Validate(); err != nil {
+	node, err := completed(&node)
+	if err != nil {
 		return err
 	}
-	c := n.describe(node)
-	if res, _ := n.store.Preview(c); res.Err != nil {
-		return fmt.Errorf("add member %s: %w", node.Name, res.Err)
+	c := &state.Command{DescribeNode: &state.DescribeNode{Node: node}}
+	n.View().Trim(c)
+	res, _ := n.store.Preview(c)
+	err = res.Err
+	if err == nil {
+		err = n.addServer(ctx, node.ID, node.PeerAddress)
 	}
-	if err := n.addServer(ctx, node.ID, node.PeerAddress); err != nil {
-		return fmt.Errorf("add member %s: %w", node.Name, err)
+	if err == nil {
+		_, err = n.propose(ctx, c)
 	}
-	if _, err := n.propose(ctx, c); err != nil {
+	if err != nil {
 		return fmt.Errorf("add member %s: %w", node.Name, err)
 	}
 	return nil
 }
 
-// MoveMember stores the description of a server that is a member already, and has moved: Raft
-// finds it by its id. A server that is none has been removed: it must not come back under
-// its old id, which others no longer expect and which may have voted.
+// MoveMember stores the description of a member that has moved; Raft finds it by its id. A server
+// that is no member has been removed. It must not come back under its old id, which may have voted,
+// and which the others have forgotten.
 func (n *Node) MoveMember(ctx context.Context, node api.Node) error {
 	if !n.IsLeader() {
-		return errNotLeader()
+		return errNotLeader
 	}
 	if _, ok := n.server(node.ID); !ok {
 		return api.Errorf(api.CodeConflict, "find member %s: node %s has been removed from the cluster: "+
@@ -104,8 +109,8 @@ func (n *Node) addServer(ctx context.Context, id, address string) error {
 	if address == "" {
 		return &api.Error{Code: api.CodeInvalid, Message: "its peer_address is empty"}
 	}
-	// Raft wants a different address of each server. Whoever has moved away from this one keeps
-	// it there, and is found by its id: so will this one be.
+	// Raft wants a different address for each server. A member that has moved away from this address
+	// keeps it in Raft. The new one is then stored with its id: servers are found by that.
 	stored := raft.ServerAddress(address)
 	for _, s := range n.servers() {
 		if n.isAt(s, address) {
@@ -129,12 +134,12 @@ func (n *Node) isAt(s raft.Server, address string) bool {
 }
 
 // RemoveMember takes a server out of the cluster for good, and its node out of the state.
-// Only the leader can; asked to remove itself it hands over and says [ErrNotLeader], so
-// that the next one does it. It refuses what would cost the quorum, and a server that is
-// up and has instances, unless forced.
+// Only the leader can. Asked to remove itself, it hands over and returns [ErrNotLeader], so
+// that the next leader does it. It refuses if the rest had no quorum. Unless forced it also
+// refuses to remove a server that is up and has instances.
 func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	if !n.IsLeader() {
-		return errNotLeader()
+		return errNotLeader
 	}
 	node, described := n.View().Node(id)
 	server, member := n.server(id)
@@ -150,8 +155,8 @@ func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 		return n.removeSelf(ctx)
 	}
 	if member {
-		n.hearMembers(ctx)
-		if err := n.removable(server); err != nil {
+		n.refreshMembers(ctx)
+		if err := n.checkQuorumWithout(server); err != nil {
 			return err
 		}
 		err := n.change(ctx, func() raft.IndexFuture { return n.raft.RemoveServer(server.ID, 0, configWait) })
@@ -165,8 +170,8 @@ func (n *Node) RemoveMember(ctx context.Context, id string, force bool) error {
 	return n.deleteNode(ctx, node, force)
 }
 
-// deleteNode removes a node from the state. If it is forced, one that is up is declared
-// down first, for the state gives up the instances of no other.
+// deleteNode removes a node from the state. The state gives up the instances of a node only if
+// that is down; so a forced removal first declares a node down that is up.
 func (n *Node) deleteNode(ctx context.Context, node *api.Node, force bool) error {
 	if force && node.Reachable() {
 		now := n.cfg.Now().UTC()
@@ -186,16 +191,15 @@ func (n *Node) deleteNode(ctx context.Context, node *api.Node, force bool) error
 	return err
 }
 
-// removeSelf hands over to another server, giving one a vote if there is none that has.
+// removeSelf hands over to another server. If no other one votes, it gives one a vote first.
 func (n *Node) removeSelf(ctx context.Context) error {
 	err := n.TransferLeadership(ctx)
 	if errors.Is(err, errNoHeir) {
-		members := n.voterCandidates()
-		heir, ok := bestHeir(members)
+		heir, ok := voters.HeirWithoutVote(n.assessMembers())
 		if !ok {
 			return api.Errorf(api.CodeConflict, "remove node %s: it leads, and there is no other that could: %w", n.id.ID, err)
 		}
-		if err := n.addVote(ctx, string(heir)); err != nil {
+		if err := n.setVote(ctx, heir, true); err != nil {
 			return err
 		}
 		err = n.TransferLeadership(ctx)
@@ -203,26 +207,18 @@ func (n *Node) removeSelf(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return errNotLeader()
+	return errNotLeader
 }
 
-// removable refuses to remove a voter if the rest had no quorum.
-func (n *Node) removable(s raft.Server) error {
+// checkQuorumWithout refuses to remove a voter if the rest had no quorum.
+func (n *Node) checkQuorumWithout(s raft.Server) error {
 	if s.Suffrage != raft.Voter {
 		return nil
 	}
-	voters, healthy := 0, 0
-	for _, m := range n.voterCandidates() {
-		if m.voter && m.id != s.ID {
-			voters++
-			if m.health == healthyMember {
-				healthy++
-			}
-		}
-	}
-	if healthy < voters/2+1 {
+	others := slices.DeleteFunc(n.assessMembers(), func(m voters.Member) bool { return m.ID == string(s.ID) })
+	if all, healthy := voters.Count(others); healthy < voters.Quorum(all) {
 		return api.Errorf(api.CodeConflict, "remove node %s: of the %d other voting servers only %d answer: "+
-			"the cluster would have no quorum", s.ID, voters, healthy)
+			"the cluster would have no quorum", s.ID, all, healthy)
 	}
 	return nil
 }
@@ -231,7 +227,7 @@ func (n *Node) removable(s raft.Server) error {
 // another loses its vote, and if that could only be the leader, it hands over.
 func (n *Node) Promote(ctx context.Context, id string) error {
 	if !n.IsLeader() {
-		return errNotLeader()
+		return errNotLeader
 	}
 	s, ok := n.server(id)
 	if !ok {
@@ -240,47 +236,45 @@ func (n *Node) Promote(ctx context.Context, id string) error {
 	if s.Suffrage == raft.Voter {
 		return nil
 	}
-	n.hearMembers(ctx)
-	members := n.voterCandidates()
-	for _, m := range barDistant(members) {
+	n.refreshMembers(ctx)
+	members := n.assessMembers()
+	for _, m := range voters.BarDistant(members) {
 		switch {
-		case m.id != s.ID:
-		case m.health != healthyMember || !m.current:
+		case m.ID != id:
+		case m.Health != voters.Healthy || !m.Current:
 			return api.Errorf(api.CodeConflict, "promote node %s: it does not answer, or has not caught up", id)
-		case m.barred:
+		case m.Barred:
 			return api.Errorf(api.CodeConflict, "promote node %s: it would lose the vote at once: "+
 				"it is told not to vote, or the leader's region has servers enough to vote", id)
 		}
 	}
-	if err := n.addVote(ctx, id); err != nil {
+	if err := n.setVote(ctx, id, true); err != nil {
 		return err
 	}
-	members = n.voterCandidates()
-	if voters(members)%2 == 1 {
+	members = n.assessMembers()
+	if all, _ := voters.Count(members); all%2 == 1 {
 		return nil
 	}
-	if loser, ok := worstVoter(members, s.ID); ok {
-		return n.removeVote(ctx, string(loser))
+	if loser, ok := voters.LeastNeeded(members, id); ok {
+		return n.setVote(ctx, loser, false)
 	}
-	return n.transferTo(ctx, s.ID)
+	return n.transferTo(ctx, id)
 }
 
-func (n *Node) addVote(ctx context.Context, id string) error {
+// setVote gives a member a vote or takes it away.
+func (n *Node) setVote(ctx context.Context, id string, vote bool) error {
 	s, ok := n.server(id)
 	if !ok {
-		return api.Errorf(api.CodeNotFound, "give node %s a vote: it is not a member", id)
+		return api.Errorf(api.CodeNotFound, "change the vote of node %s: it is not a member", id)
 	}
-	err := n.change(ctx, func() raft.IndexFuture { return n.raft.AddVoter(s.ID, s.Address, 0, configWait) })
+	err := n.change(ctx, func() raft.IndexFuture {
+		if vote {
+			return n.raft.AddVoter(s.ID, s.Address, 0, configWait)
+		}
+		return n.raft.DemoteVoter(s.ID, 0, configWait)
+	})
 	if err != nil {
-		return fmt.Errorf("give node %s a vote: %w", id, err)
-	}
-	return nil
-}
-
-func (n *Node) removeVote(ctx context.Context, id string) error {
-	err := n.change(ctx, func() raft.IndexFuture { return n.raft.DemoteVoter(raft.ServerID(id), 0, configWait) })
-	if err != nil {
-		return fmt.Errorf("take the vote of node %s: %w", id, err)
+		return fmt.Errorf("change the vote of node %s: %w", id, err)
 	}
 	return nil
 }
@@ -292,7 +286,7 @@ func (n *Node) change(ctx context.Context, begin func() raft.IndexFuture) error 
 	return err
 }
 
-// call waits for what Raft answers, but not longer than ctx or the node last.
+// call has Raft do something and waits for the answer, until ctx or the node ends.
 func (n *Node) call(ctx context.Context, f func() error) error {
 	if err := n.takeSlot(ctx); err != nil {
 		return err
@@ -311,8 +305,8 @@ func (n *Node) call(ctx context.Context, f func() error) error {
 		return nil
 	case <-ctx.Done():
 		return waited(ctx, "wait for raft, which may still do it")
-	case <-n.latch.done:
-		return stopped(n.latch.err)
+	case <-n.latch.Done():
+		return stopped(n.latch.Err())
 	}
 }
 
@@ -327,18 +321,18 @@ const transferWait = 2 * time.Second
 // this node no longer leads.
 func (n *Node) TransferLeadership(ctx context.Context) error {
 	if !n.IsLeader() {
-		return errNotLeader()
+		return errNotLeader
 	}
-	n.hearMembers(ctx)
-	heir, ok := heirOf(n.voterCandidates())
+	n.refreshMembers(ctx)
+	heir, ok := voters.Heir(n.assessMembers())
 	if !ok {
 		return api.Errorf(api.CodeConflict, "transfer leadership: %w", errNoHeir)
 	}
 	return n.transferTo(ctx, heir)
 }
 
-func (n *Node) transferTo(ctx context.Context, heir raft.ServerID) error {
-	s, ok := n.server(string(heir))
+func (n *Node) transferTo(ctx context.Context, heir string) error {
+	s, ok := n.server(heir)
 	if !ok {
 		return api.Errorf(api.CodeNotFound, "transfer leadership to %s: it is not a member", heir)
 	}
@@ -346,8 +340,8 @@ func (n *Node) transferTo(ctx context.Context, heir raft.ServerID) error {
 	defer cancel()
 	err := n.call(ctx, func() error {
 		select {
-		case n.handing <- struct{}{}:
-			defer func() { <-n.handing }()
+		case n.handingOver <- struct{}{}:
+			defer func() { <-n.handingOver }()
 			return n.raft.LeadershipTransferToServer(s.ID, s.Address).Error()
 		default:
 			return raft.ErrLeadershipTransferInProgress

@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
@@ -338,7 +340,7 @@ func TestLease(t *testing.T) {
 	if err := f.GrantLease(t.Context(), "x"); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("by a follower: got %v", err)
 	}
-	began := leader.leases.start()
+	began := leader.lead.lastBegan()
 	if leader.LeaseEnded("x", began.Add(ttl)) || !leader.LeaseEnded("x", began.Add(ttl+ttl/leaseMargin)) {
 		t.Error("without a grant it does not end with the term's begin")
 	}
@@ -372,11 +374,11 @@ func TestStartWithoutALeader(t *testing.T) {
 				m.kill()
 			}
 			if crash {
-				raw, err := openBolt(filepath.Join(f.disk.dir, logFile), time.Second)
+				raw, err := raftboltdb.NewBoltStore(filepath.Join(f.raftDir(), disk.LogName))
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := errors.Join(raw.SetUint64([]byte(keyCommitted), 0), raw.Close()); err != nil {
+				if err := errors.Join(raw.SetUint64([]byte("Committed"), 0), raw.Close()); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -426,7 +428,7 @@ func TestFullDiskYields(t *testing.T) {
 	for n := range 2 {
 		c.await("its leadership", func() bool {
 			if l := c.leader(); l != leader {
-				_ = l.transferTo(t.Context(), raft.ServerID(leader.ID()))
+				_ = l.transferTo(t.Context(), leader.ID())
 			}
 			return leader.IsLeader()
 		})
@@ -444,7 +446,7 @@ func TestLostQuorumIsNoFault(t *testing.T) {
 	c := newTestCluster(t, 3)
 	old := c.leader()
 	old.stop()
-	old.cfg.patience = 2 * tick
+	old.cfg.Testing.Patience = 2 * lookPause
 	old.start()
 	<-old.CaughtUp()
 	var others []*member
@@ -472,7 +474,7 @@ func TestLostQuorumIsNoFault(t *testing.T) {
 	if _, err := old.PutService(t.Context(), service("late"), nil); !errors.Is(err, errNoLeader) || time.Since(began) > patienceForLeader {
 		t.Errorf("a write long after: got %v after %s", err, time.Since(began))
 	}
-	if old.latch.tripped() != nil {
+	if old.latch.Err() != nil {
 		t.Error("it blames itself")
 	}
 }
@@ -481,8 +483,8 @@ func TestLostQuorumIsNoFault(t *testing.T) {
 // which comes after CommitTimeout: 40 writes would take 80 s.
 func TestFollowersLearnOfCommitsAtOnce(t *testing.T) {
 	c := newTestClusterWith(t, 3, func(cfg *Config) {
-		tune := cfg.tune
-		cfg.tune = func(rc *raft.Config) { tune(rc); rc.CommitTimeout = 2 * time.Second }
+		tune := cfg.Testing.Tune
+		cfg.Testing.Tune = func(rc *raft.Config) { tune(rc); rc.CommitTimeout = 2 * time.Second }
 	})
 	began := time.Now()
 	putServices(t, c.followers()[0].Node, 0, 40)

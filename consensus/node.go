@@ -4,31 +4,23 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
-// Names below Config.Dir.
-const (
-	raftDirName = "raft"
-	logFile     = "raft.db"
-)
+// raftDirName is the directory of Raft's files below Config.Dir.
+const raftDirName = "raft"
 
 const (
 	// maxPending is how many writes may wait for Raft at once. More wait for a slot.
 	maxPending = 1000
-	// tick is the rhythm of what a node looks after by itself.
-	tick = 500 * time.Millisecond
-	// closeWait bounds each wait of Close.
-	closeWait = 10 * time.Second
-	// haltWait bounds the wait for Raft's answers after the latch has tripped. Raft gives
-	// them at once, unless it hangs, and stands for election after a second.
-	haltWait = 500 * time.Millisecond
 	// electionWait bounds Open's wait for leadership.
 	electionWait = 30 * time.Second
 )
@@ -36,52 +28,48 @@ const (
 // Node is this server's part in the cluster. Its methods may be called from several
 // goroutines.
 type Node struct {
-	cfg       Config
-	id        identity
-	latch     *latch
-	disk      *disk
-	metrics   *metrics
-	store     *state.Store
-	fsm       *fsm
-	files     *storage
-	snapshots raft.SnapshotStore
-	writeAnew func() error // the log's file, without what was deleted; nil if there is none
-	raft      *raft.Raft
-	begun     atomic.Pointer[raft.Raft] // the same, for what Raft itself calls
-	handing   chan struct{}             // holds a value while Raft hands over, and for ever once it is halted
-	halt      func() raft.Future        // haltRaft; only the first call's future can be waited on
-	batches   atomic.Uint64             // applied, to see progress by
+	cfg     Config
+	id      Identity
+	latch   *disk.Latch
+	disk    *disk.Store
+	metrics *metrics
+	store   *state.Store
+	fsm     *fsm
+	raft    *raft.Raft
+	begun   atomic.Pointer[raft.Raft] // the same, for what Raft calls before it is returned
+	batches atomic.Uint64             // applied
 
-	slots   chan struct{} // holds one value for everything pending
-	batch   *batch
-	closing chan struct{} // closed when Close begins
-	close   sync.Once
-	closed  error
+	slots     chan struct{} // holds one value for everything pending
+	batch     *batch
+	forwarder *forwarder
+	commits   chan struct{} // holds a value if followers are to be told what is committed
 
-	stop    context.CancelFunc // ends the goroutines below
-	workers sync.WaitGroup
-	notify  chan bool // from Raft, which blocks on it
-	lead    leadership
-
+	notify    chan bool // from Raft, which blocks on it
+	lead      leadership
 	leaders   *leaders
 	quorum    *quorum
-	forwarder *forwarder
-	spread    *spread
-	leases    leases
 	pilot     autopilot
-	several   atomic.Bool   // there are other members
-	restoring atomic.Bool   // a snapshot is being restored
-	yielded   time.Time     // when it last gave up the leadership for its full disk; belongs to tend
-	caughtUp  chan struct{} // closed once it knows what the leader knew
-	removed   chan struct{} // closed when it is no longer a member
-	wasMember bool          // these two belong to lookAfterVoters
-	missed    int           // looks in a row that did not find it a member
+	several   atomic.Bool // there are other members
+	restoring atomic.Bool // a snapshot is being restored
+
+	caughtUp    chan struct{} // closed once the node knows what the leader knew
+	removed     chan struct{} // closed when the node is no longer a member
+	wasMember   bool          // belongs to lookAfterVoters, as the next
+	timesMissed int           // looks in a row that did not find the node among the members
+	yielded     time.Time     // last hand-over because of a full disk; belongs to watchDisk
+
+	handingOver chan struct{}      // holds a value while Raft hands over, and for ever once it is halted
+	halt        func() raft.Future // haltRaft; only the first call's future can be waited on
+	closing     chan struct{}      // closed when Close begins
+	close       func() error       // shutDown, once
+	stop        context.CancelFunc // ends the workers
+	workers     sync.WaitGroup
 }
 
-// Open starts the node of cfg.Dir. An empty directory becomes a cluster of one, or joins
-// the cluster of cfg.Join. Open returns once the node knows what the cluster knew; that of
-// a cluster of several, of which it is a member already, returns at once and tells by
-// [Node.CaughtUp]: with or without a leader it serves what it knows.
+// Open starts the node of cfg.Dir. With an empty directory the node founds a cluster, or joins
+// that of cfg.Join. Open returns once the node knows what the cluster knew. A member of a cluster
+// of several does not wait for that: it serves what it knows, and [Node.CaughtUp] tells when it
+// has heard of a leader.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
@@ -89,19 +77,20 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n := &Node{
 		cfg:     cfg,
-		latch:   newLatch(cfg.Fatal),
-		metrics: newMetrics(cfg.Registerer),
+		latch:   disk.NewLatch(cfg.Fatal),
+		metrics: newMetrics(),
 		store:   state.New(),
 		slots:   make(chan struct{}, maxPending),
-		closing: make(chan struct{}),
-		handing: make(chan struct{}, 1),
+		commits: make(chan struct{}, 1),
 		notify:  make(chan bool, 8),
-		stop:    func() {},
 
-		spread:   newSpread(),
-		caughtUp: make(chan struct{}),
-		removed:  make(chan struct{}),
+		caughtUp:    make(chan struct{}),
+		removed:     make(chan struct{}),
+		handingOver: make(chan struct{}, 1),
+		closing:     make(chan struct{}),
+		stop:        func() {},
 	}
+	n.close = sync.OnceValue(n.shutDown)
 	n.pilot.reset()
 	n.lead.changed = make(chan struct{})
 	n.batch = newBatch(func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, enqueueWait) })
@@ -112,35 +101,34 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 }
 
 func (n *Node) start(ctx context.Context) error {
-	snapshots, err := n.openFiles()
-	if err != nil {
+	if err := n.openFiles(); err != nil {
 		return err
 	}
 	background, stop := context.WithCancel(context.WithoutCancel(ctx)) // Close ends it
 	n.stop = stop
-	if err := n.startRaft(background, snapshots); err != nil {
+	if err := n.startRaft(background); err != nil {
 		return err
 	}
 	if err := n.metrics.register(n); err != nil {
 		return err
 	}
 	n.workers.Go(func() { n.followLeadership(background) })
-	n.workers.Go(func() { n.tend(background) })
-	n.workers.Go(n.answerAll)
+	n.workers.Go(func() { n.watchDisk(background) })
+	n.workers.Go(n.answerProposals)
 	n.workers.Go(func() { n.spreadCommits(background) })
 	n.workers.Go(func() { n.lookAfterVoters(background) })
 	if n.votesAlone() {
-		if err := n.campaign(ctx); err != nil {
+		if err := n.electSelf(ctx); err != nil {
 			return err
 		}
 		close(n.caughtUp)
-		if err := n.introduce(ctx); err != nil {
+		if err := n.initCluster(ctx); err != nil {
 			return err
 		}
-		n.workers.Go(func() { n.describeWhole(background) })
+		n.workers.Go(func() { n.completeDescription(background) })
 		return nil
 	}
-	n.workers.Go(func() { n.settle(background) })
+	n.workers.Go(func() { n.catchUp(background) })
 	if n.id.Joining {
 		return n.joinCluster(ctx)
 	}
@@ -149,19 +137,11 @@ func (n *Node) start(ctx context.Context) error {
 
 // votesAlone reports whether this node is the only one that can lead.
 func (n *Node) votesAlone() bool {
-	alone := false
-	for _, s := range n.servers() {
-		if s.Suffrage == raft.Voter {
-			if string(s.ID) != n.id.ID {
-				return false
-			}
-			alone = true
-		}
-	}
-	return alone
+	all := slices.DeleteFunc(slices.Clone(n.servers()), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	return len(all) == 1 && string(all[0].ID) == n.id.ID
 }
 
-func (n *Node) startRaft(ctx context.Context, snapshots raft.SnapshotStore) (err error) {
+func (n *Node) startRaft(ctx context.Context) (err error) {
 	// Raft panics when it can't read its log, before it has started anything.
 	defer func() {
 		if r := recover(); r != nil {
@@ -171,27 +151,27 @@ func (n *Node) startRaft(ctx context.Context, snapshots raft.SnapshotStore) (err
 	n.fsm = &fsm{
 		store: n.store, latch: n.latch, now: n.cfg.Now, applied: n.applied, restored: n.continueLog, ready: make(chan struct{}),
 	}
-	n.snapshots = snapshots
-	stored, err := snapshots.List()
+	stored, err := n.disk.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
 	}
 	rc := raftConfig(n.id.ID, n.cfg.Logger, n.notify)
-	n.cfg.tune(rc)
-	if err := n.files.begin(); err != nil {
+	if n.cfg.Testing.Tune != nil {
+		n.cfg.Testing.Tune(rc)
+	}
+	if err := n.disk.Begin(); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	r, err := raft.NewRaft(rc, n.fsm, n.files, n.files, snapshots, steadyTransport{n.cfg.Transport, n.sift(ctx, n.cfg.Transport.Consumer())})
+	transport := steadyTransport{n.cfg.Transport, n.filterMessages(ctx, n.cfg.Transport.Consumer())}
+	r, err := raft.NewRaft(rc, n.fsm, n.disk, n.disk, n.disk.Snapshots, transport)
 	if err != nil {
 		return n.damaged(err)
 	}
 	n.begun.Store(r)
 	n.raft, n.halt = r, sync.OnceValue(n.haltRaft)
 	n.leaders = newLeaders(n.id.ID, n.cfg.Now)
-	r.RegisterObserver(raft.NewObserver(nil, false, n.leaders.saw))
-	n.quorum = &quorum{
-		raft: r, transport: n.cfg.Transport, id: rc.LocalID, now: n.cfg.Now, contacts: map[raft.ServerID]contact{},
-	}
+	r.RegisterObserver(raft.NewObserver(nil, false, n.leaders.observe))
+	n.quorum = newQuorum(r, n.cfg.Transport, n.id.ID, n.cfg.Now)
 	n.forwarder = newForwarder(n.cfg.Forward)
 	n.countServers()
 	if err := n.applyAhead(min(len(stored), 1)); err != nil {
@@ -202,28 +182,37 @@ func (n *Node) startRaft(ctx context.Context, snapshots raft.SnapshotStore) (err
 	}
 	return fmt.Errorf("start raft: the log in %s is not that of node %s, which %s names: it knows %v: "+
 		"if the node was removed from its cluster, %s",
-		n.disk.dir, n.id.ID, identityFile, n.servers(), JoinAnew)
+		n.raftDir(), n.id.ID, identityFile, n.servers(), JoinAnew)
 }
 
 // damaged says what to do when Raft can't read what it has written.
 func (n *Node) damaged(err error) error {
 	return fmt.Errorf("start raft: %w: the disk has lost or changed what was written to %s: restore a copy of it, "+
 		"or remove this server from the cluster and let it join as a new one, without that directory, %s and the secret beside it",
-		err, n.disk.dir, identityFile)
+		err, n.raftDir(), identityFile)
 }
 
-// continueLog is told with which entry a snapshot ends that was restored. In a leader's log
-// that of a user leaves a hole, so that the others are sent the snapshot.
+// continueLog is told with which entry a restored snapshot ends. When a user restores one, the
+// leader's log keeps the hole before it, so that the others are sent the snapshot.
 func (n *Node) continueLog(index, term uint64) error {
 	if r := n.begun.Load(); r != nil && r.State() == raft.Leader {
 		return nil
 	}
-	return n.files.continueFrom(index, term)
+	return n.disk.ContinueFrom(index, term)
 }
 
-// campaign makes a cluster of one elect itself without waiting for a time-out, and
+// applied is told how long a batch of entries took to apply.
+func (n *Node) applied(took time.Duration) {
+	n.batches.Add(1)
+	if n.several.Load() {
+		n.wakeSpreader()
+	}
+	n.metrics.apply.Observe(took.Seconds())
+}
+
+// electSelf makes a cluster of one elect itself without waiting for a time-out, and
 // waits for the leadership.
-func (n *Node) campaign(ctx context.Context) error {
+func (n *Node) electSelf(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, electionWait)
 	defer cancel()
 	if err := callElection(n.cfg.Transport, n.id.ID); err != nil {
@@ -236,16 +225,17 @@ func (n *Node) campaign(ctx context.Context) error {
 		}
 		select {
 		case <-changed:
-		case <-n.latch.done:
-			return n.latch.err
+		case <-n.latch.Done():
+			return n.latch.Err()
 		case <-ctx.Done():
 			return fmt.Errorf("wait for leadership: %w", ctx.Err())
 		}
 	}
 }
 
-// introduce names a new cluster, refuses a foreign one, and says what this node is.
-func (n *Node) introduce(ctx context.Context) error {
+// initCluster names a new cluster, or checks that the log is of the cluster that node.json names.
+// Then it stores this node's description.
+func (n *Node) initCluster(ctx context.Context) error {
 	_, err := n.propose(ctx, &state.Command{InitCluster: &state.InitCluster{ClusterID: n.id.ClusterID}})
 	if api.CodeOf(err) == api.CodeConflict {
 		return fmt.Errorf("%w: %s says %s: log and identity are from different clusters", err, identityFile, n.id.ClusterID)
@@ -265,153 +255,8 @@ func (n *Node) introduce(ctx context.Context) error {
 	return n.id.save(n.cfg.Dir)
 }
 
-// Close ends the node: no new writes, the pending ones finished, Raft stopped, files
-// closed. It may be called again and returns the same.
-func (n *Node) Close() error {
-	n.close.Do(func() { n.closed = n.shutDown() })
-	return n.closed
-}
-
-func (n *Node) shutDown() error {
-	if n.raft != nil {
-		n.handOver()
-	}
-	close(n.closing)
-	var errs []error
-	if n.raft != nil {
-		n.forwarder.close()
-		errs = append(errs, n.drain(), n.stopRaft())
-		n.noteCommitted()
-	} else if n.cfg.Transport != nil {
-		errs = append(errs, n.cfg.Transport.Close())
-	}
-	n.stop()
-	errs = append(errs, n.join())
-	n.metrics.unregister()
-	if n.files != nil {
-		errs = append(errs, n.files.Close())
-	}
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("close consensus: %w", err)
-	}
-	return nil
-}
-
-// join waits for the goroutines. One of them hangs if Raft does, or was stopped with an
-// answer outstanding.
-func (n *Node) join() error {
-	done := make(chan struct{})
-	go func() {
-		n.workers.Wait()
-		if n.quorum != nil {
-			n.quorum.close()
-		}
-		close(done)
-	}()
-	select {
-	case <-done:
-		return nil
-	case <-time.After(closeWait):
-		return fmt.Errorf("join goroutines: still running after %s", closeWait)
-	}
-}
-
-// drain waits for everything pending by taking all slots: Raft does not answer for all
-// that it has in hand when it is told to stop.
-func (n *Node) drain() error {
-	timeout := time.NewTimer(closeWait)
-	defer timeout.Stop()
-	for range cap(n.slots) {
-		select {
-		case n.slots <- struct{}{}:
-		case <-n.latch.done:
-			n.land(haltWait)
-			return nil
-		case <-timeout.C:
-			n.land(0)
-			return fmt.Errorf("drain writes: some are still pending after %s", closeWait)
-		}
-	}
-	n.land(closeWait)
-	return nil
-}
-
-// land closes the batch and waits for its last answers, but not for ever.
-func (n *Node) land(wait time.Duration) {
-	select {
-	case <-n.batch.close():
-	case <-time.After(wait):
-	}
-}
-
-// haltRaft shuts Raft down. It would never answer a hand-over that it was given and had not
-// begun: so that comes first, unless Raft hangs.
-func (n *Node) haltRaft() raft.Future {
-	select {
-	case n.handing <- struct{}{}:
-	case <-time.After(haltWait):
-	}
-	return n.raft.Shutdown()
-}
-
-func (n *Node) stopRaft() error {
-	stopped := make(chan error, 1)
-	go func() { stopped <- n.halt().Error() }()
-	select {
-	case err := <-stopped:
-		return err
-	case <-time.After(closeWait):
-		return fmt.Errorf("stop raft: still running after %s", closeWait)
-	}
-}
-
 // ID returns the node's id, a UUID that its directory keeps.
 func (n *Node) ID() string { return n.id.ID }
 
 // ClusterID returns the cluster's id, a UUID.
 func (n *Node) ClusterID() string { return n.id.ClusterID }
-
-func (n *Node) synced(took time.Duration) {
-	n.disk.written()
-	n.batch.written()
-	n.metrics.stored(took)
-}
-
-func (n *Node) applied(took time.Duration) {
-	n.batches.Add(1)
-	if n.several.Load() {
-		n.spread.signal()
-	}
-	n.metrics.applied(took)
-}
-
-// tend looks after what nobody asks for: the watchdog and the reserve.
-func (n *Node) tend(ctx context.Context) {
-	var dog watchdog
-	t := time.NewTicker(tick)
-	defer t.Stop()
-	for {
-		if err := n.disk.tend(); err != nil {
-			n.cfg.Logger.Warn("disk reserve is not in order", "error", err)
-		}
-		select {
-		case <-t.C:
-		case <-n.latch.done:
-			n.land(haltWait)
-			n.halt() // before Raft stands for election as if nothing had happened
-			return
-		case <-n.closing:
-			return
-		case <-ctx.Done():
-			return
-		}
-		pending, patience := n.ownPending(), n.cfg.patience
-		if !n.several.Load() {
-			patience *= 10 // there is nobody to take over
-		}
-		if dog.stuck(pending, n.fsm.busy.Load() || n.restoring.Load(), n.progress(), int(patience/tick)) {
-			n.latch.trip(fmt.Errorf("watch raft: no progress for %s with %d writes pending", patience, pending))
-		}
-		n.yieldDisk(ctx)
-	}
-}

@@ -15,21 +15,21 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/prometheus/client_golang/prometheus"
-
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/leader"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
 var _ leader.Cluster = (*Node)(nil)
 
-func readIdentity(t *testing.T, dir string) identity {
+func readIdentity(t *testing.T, dir string) Identity {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, identityFile)) //nolint:gosec // a test's directory
 	if err != nil {
 		t.Fatal(err)
 	}
-	var id identity
+	var id Identity
 	if err := json.Unmarshal(b, &id); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestOpenWaitsForNoTimeout(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
 		cfg := testConfig(t, dir)
-		cfg.tune = func(rc *raft.Config) { rc.HeartbeatTimeout, rc.ElectionTimeout = time.Hour, time.Hour }
+		cfg.Testing.Tune = func(rc *raft.Config) { rc.HeartbeatTimeout, rc.ElectionTimeout = time.Hour, time.Hour }
 		closeNode(t, open(t, cfg))
 	}
 }
@@ -87,7 +87,7 @@ func TestOpenRefuses(t *testing.T) {
 			}
 		}
 	}
-	edit := func(change func(*identity)) func(t *testing.T, dir string) {
+	edit := func(change func(*Identity)) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
 			id := readIdentity(t, dir)
 			change(&id)
@@ -103,9 +103,9 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"lost identity":   {lose(identityFile), "holds a log but"},
 		"lost log":        {lose(raftDirName), "has lost its log"},
-		"other node":      {edit(func(id *identity) { id.ID = other }), "is not that of node " + other},
-		"other cluster":   {edit(func(id *identity) { id.ClusterID = other }), "log and identity are from different clusters"},
-		"bad id":          {edit(func(id *identity) { id.ID = "me" }), `"me" is not an id`},
+		"other node":      {edit(func(id *Identity) { id.ID = other }), "is not that of node " + other},
+		"other cluster":   {edit(func(id *Identity) { id.ClusterID = other }), "log and identity are from different clusters"},
+		"bad id":          {edit(func(id *Identity) { id.ID = "me" }), `"me" is not an id`},
 		"no JSON":         {func(t *testing.T, dir string) { writeFile(t, dir, identityFile, "{") }, "read identity"},
 		"changed entries": {flipLogs, "its checksum is wrong"},
 	} {
@@ -168,11 +168,11 @@ func storeTerm(t *testing.T, dir string) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	log, err := raftboltdb.NewBoltStore(filepath.Join(dir, logFile))
+	log, err := raftboltdb.NewBoltStore(filepath.Join(dir, disk.LogName))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(log.SetUint64([]byte(keyCurrentTerm), 1), log.Close()); err != nil {
+	if err := errors.Join(log.SetUint64([]byte(disk.KeyCurrentTerm), 1), log.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -357,7 +357,7 @@ func TestLeaderPlaces(t *testing.T) {
 	v := n.View()
 	for unplaced := 1; unplaced > 0; {
 		unplaced = 0
-		for range v.Unplaced() {
+		for range v.InstancesOn("") {
 			unplaced++
 		}
 		if unplaced > 0 {

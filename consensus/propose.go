@@ -2,11 +2,8 @@ package consensus
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
-	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
@@ -14,11 +11,11 @@ import (
 // faster when that loop hangs.
 const enqueueWait = 5 * time.Second
 
-// propose commits a command of which it may well be that it would change nothing.
+// propose commits a command at this node, the leader.
 func (n *Node) propose(ctx context.Context, c *state.Command) (state.Result, error) {
-	// The leader's state holds everything acknowledged, so that what would change nothing
-	// now, or fail, needs no place in the log.
-	if term := n.leadsIn(); term != 0 {
+	// The leader's state holds everything acknowledged. So a command that would change nothing
+	// now, or fail, needs no place in the log. Reports and placements nearly always change something.
+	if term := n.leadsIn(); term != 0 && c.Report == nil && c.Place == nil {
 		if res, changes := n.store.Preview(c); !changes {
 			if err := n.stillLeads(ctx, term); err != nil {
 				return state.Result{}, err
@@ -26,24 +23,19 @@ func (n *Node) propose(ctx context.Context, c *state.Command) (state.Result, err
 			return res, res.Err
 		}
 	}
-	return n.commit(ctx, c)
-}
-
-// commit has one command written and applied if there is room for it on the disk.
-func (n *Node) commit(ctx context.Context, c *state.Command) (state.Result, error) {
-	if err := n.allows(c); err != nil {
+	if err := n.checkWritable(c); err != nil {
 		return state.Result{}, err
 	}
 	return n.write(ctx, c)
 }
 
-// allows returns nil if a command may be written: every member knows what it means, and
+// checkWritable returns nil if a command may be written: every member knows what it means, and
 // there is room for it on the disk.
-func (n *Node) allows(c *state.Command) error {
+func (n *Node) checkWritable(c *state.Command) error {
 	if err := n.View().Allows(c); err != nil {
 		return err
 	}
-	if err := n.disk.writable(); err != nil {
+	if err := n.disk.Writable(); err != nil {
 		n.metrics.refused.Inc()
 		return err
 	}
@@ -64,7 +56,7 @@ func (n *Node) write(ctx context.Context, c *state.Command) (state.Result, error
 	return n.outcome(ctx, p)
 }
 
-// newProposal encodes a command, as proposed now.
+// newProposal encodes a command with the present time.
 func (n *Node) newProposal(c *state.Command) (proposal, error) {
 	c.Time = n.cfg.Now().UTC()
 	c.Remember = c.Removes() && n.View().MinStateVersion() >= state.RememberVersion
@@ -72,7 +64,7 @@ func (n *Node) newProposal(c *state.Command) (proposal, error) {
 	return proposal{command: b, done: make(chan answer, 1)}, err
 }
 
-// outcome waits for what becomes of a proposal that has been added.
+// outcome waits for the result of a proposal that was added to the batch.
 func (n *Node) outcome(ctx context.Context, p proposal) (state.Result, error) {
 	select {
 	case a := <-p.done:
@@ -82,14 +74,14 @@ func (n *Node) outcome(ctx context.Context, p proposal) (state.Result, error) {
 		return a.result, a.err
 	case <-ctx.Done():
 		return state.Result{}, waited(ctx, "wait for commit, which may still happen")
-	case <-n.latch.done:
-		return state.Result{}, stopped(n.latch.err)
+	case <-n.latch.Done():
+		return state.Result{}, stopped(n.latch.Err())
 	}
 }
 
 // takeSlot waits until fewer than maxPending things are pending.
 func (n *Node) takeSlot(ctx context.Context) error {
-	if err := n.open(); err != nil { // first, for the select takes any
+	if err := n.checkOpen(); err != nil { // first, for the select takes any
 		return err
 	}
 	select {
@@ -98,15 +90,14 @@ func (n *Node) takeSlot(ctx context.Context) error {
 	case <-ctx.Done():
 		return waited(ctx, "wait for earlier writes")
 	case <-n.closing:
-		return errClosing
-	case <-n.latch.done:
-		return stopped(n.latch.err)
+	case <-n.latch.Done():
 	}
+	return n.checkOpen()
 }
 
-// trySlot is takeSlot where it need not wait.
+// trySlot takes a slot if one is free.
 func (n *Node) trySlot() bool {
-	if n.open() != nil {
+	if n.checkOpen() != nil {
 		return false
 	}
 	select {
@@ -117,53 +108,14 @@ func (n *Node) trySlot() bool {
 	}
 }
 
-// open returns why nothing new is taken in, if so it is.
-func (n *Node) open() error {
+// checkOpen returns an error if the node takes nothing new: it closes, or has stopped.
+func (n *Node) checkOpen() error {
 	select {
 	case <-n.closing:
 		return errClosing
-	case <-n.latch.done:
-		return stopped(n.latch.err)
+	case <-n.latch.Done():
+		return stopped(n.latch.Err())
 	default:
 		return nil
 	}
-}
-
-// raftError gives what Raft says a code of ours. Unavailable says that nothing has happened.
-func raftError(err error) error {
-	switch {
-	case mayHaveHappened(err):
-		return api.Errorf(api.CodeTimeout, "commit write, which may have happened: %w", err)
-	case neverHappened(err):
-		out := api.Errorf(api.CodeUnavailable, "commit write: %w", err)
-		out.RetryAfter = api.Seconds(1)
-		return out
-	default:
-		return api.Errorf(api.CodeInternal, "commit write: %w", err)
-	}
-}
-
-var errClosing = &api.Error{Code: api.CodeUnavailable, Message: "commit write: this node is shutting down", RetryAfter: api.Seconds(1)}
-
-// stopped is the answer to everything after the latch has tripped.
-func stopped(err error) error {
-	return api.Errorf(api.CodeInternal, "commit write: this node has stopped: %w", err)
-}
-
-// waited says that ctx ended a wait.
-func waited(ctx context.Context, what string) error {
-	code := api.CodeUnavailable
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		code = api.CodeTimeout
-	}
-	return api.Errorf(code, "%s: %w", what, context.Cause(ctx))
-}
-
-// stored gives the outcome of a put its type.
-func stored[T any](res state.Result, err error) (T, error) {
-	object, ok := res.Object.(T)
-	if err == nil && !ok {
-		err = fmt.Errorf("commit write: got a %T, want a %T", res.Object, object)
-	}
-	return object, err
 }

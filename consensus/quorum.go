@@ -2,11 +2,12 @@ package consensus
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/voters"
 )
 
 const (
@@ -28,11 +29,19 @@ type quorum struct {
 	now       func() time.Time
 	asking    sync.WaitGroup
 
+	turn chan struct{} // held by the round that is under way
+
 	mu       sync.Mutex
 	closed   bool
-	running  bool
-	next     *round
+	next     *round // that who asks now shares; nil if none waits for its turn
 	contacts map[raft.ServerID]contact
+}
+
+func newQuorum(r *raft.Raft, t Transport, id string, now func() time.Time) *quorum {
+	return &quorum{
+		raft: r, transport: t, id: raft.ServerID(id), now: now,
+		turn: make(chan struct{}, 1), contacts: map[raft.ServerID]contact{},
+	}
 }
 
 // contact is what a node last answered.
@@ -49,7 +58,7 @@ type round struct {
 
 // verify returns nil if this node was the leader at some time after it was called.
 func (q *quorum) verify(ctx context.Context) error {
-	r, err := q.join()
+	r, err := q.nextRound()
 	if err != nil {
 		return err
 	}
@@ -61,36 +70,27 @@ func (q *quorum) verify(ctx context.Context) error {
 	}
 }
 
-// join returns the round that begins next.
-func (q *quorum) join() (*round, error) {
+// nextRound returns the round that begins next.
+func (q *quorum) nextRound() (*round, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return nil, errClosing
 	}
 	if q.next == nil {
-		q.next = &round{done: make(chan struct{})}
-	}
-	if !q.running {
-		q.running = true
-		q.asking.Go(q.run)
+		r := &round{done: make(chan struct{})}
+		q.next = r
+		q.asking.Go(func() {
+			q.turn <- struct{}{}
+			defer func() { <-q.turn }()
+			q.mu.Lock()
+			q.next = nil
+			q.mu.Unlock()
+			r.err = q.askVoters()
+			close(r.done)
+		})
 	}
 	return q.next, nil
-}
-
-func (q *quorum) run() {
-	for {
-		q.mu.Lock()
-		r := q.next
-		q.next = nil
-		q.running = r != nil
-		q.mu.Unlock()
-		if r == nil {
-			return
-		}
-		r.err = q.hold()
-		close(r.done)
-	}
 }
 
 // close refuses further rounds and waits for what is under way, which ends at the latest
@@ -102,32 +102,18 @@ func (q *quorum) close() {
 	q.asking.Wait()
 }
 
-// hold is one round.
-func (q *quorum) hold() error {
+// askVoters is one round.
+func (q *quorum) askVoters() error {
 	term, ok := leadingTerm(q.raft)
 	if !ok {
-		return errNotLeader()
+		return errNotLeader
 	}
-	voters, others := 0, []raft.Server(nil)
-	for _, s := range q.raft.GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters++
-			if s.ID != q.id {
-				others = append(others, s)
-			}
-		}
-	}
-	needed := voters / 2
+	others := slices.DeleteFunc(otherServers(q.raft, string(q.id)), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+	needed := voters.Quorum(len(others)+1) - 1
 	if needed == 0 {
 		return nil
 	}
-	answers := make(chan bool, len(others))
-	asked := 0
-	for _, s := range others {
-		if q.ask(s, term, 0, func(follows bool) { answers <- follows }) {
-			asked++
-		}
-	}
+	answers, asked := q.askAll(others, term)
 	timeout := time.NewTimer(askWait)
 	defer timeout.Stop()
 	for ; asked >= needed; asked-- {
@@ -140,10 +126,10 @@ func (q *quorum) hold() error {
 				return nil
 			}
 		case <-timeout.C:
-			return errNoQuorum()
+			return errNoQuorum
 		}
 	}
-	return errNoQuorum()
+	return errNoQuorum
 }
 
 // leadingTerm returns the term in which this node leads.
@@ -154,11 +140,29 @@ func leadingTerm(r *raft.Raft) (uint64, bool) {
 	return term, r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// ask sends s a heartbeat of the leader of the given term, and tells answered in a
+// otherServers returns the members but this node.
+func otherServers(r *raft.Raft, self string) []raft.Server {
+	all := r.GetConfiguration().Configuration().Servers
+	return slices.DeleteFunc(slices.Clone(all), func(s raft.Server) bool { return string(s.ID) == self })
+}
+
+// askAll asks servers whether they follow the leader of the given term. It returns how many
+// answers will come.
+func (q *quorum) askAll(servers []raft.Server, term uint64) (answers <-chan bool, asked int) {
+	all := make(chan bool, len(servers))
+	for _, s := range servers {
+		if q.ask(s, term, 0, func(follows bool) { all <- follows }) {
+			asked++
+		}
+	}
+	return all, asked
+}
+
+// ask sends s a heartbeat of the leader of the given term, and calls done in a
 // goroutine of its own whether s follows it. A commit other than 0 tells s, by the way,
 // that the log is committed up to there; the entry there must be of that term. It reports
 // false, and sends nothing, when s has too many questions to answer already.
-func (q *quorum) ask(s raft.Server, term, commit uint64, answered func(follows bool)) bool {
+func (q *quorum) ask(s raft.Server, term, commit uint64, done func(follows bool)) bool {
 	sent := q.now()
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -170,7 +174,7 @@ func (q *quorum) ask(s raft.Server, term, commit uint64, answered func(follows b
 	q.contacts[s.ID] = c
 	q.asking.Go(func() {
 		req := &raft.AppendEntriesRequest{
-			RPCHeader:         q.header(),
+			RPCHeader:         rpcHeader(q.transport, q.id),
 			Term:              term,
 			PrevLogEntry:      commit,
 			LeaderCommitIndex: commit,
@@ -183,21 +187,13 @@ func (q *quorum) ask(s raft.Server, term, commit uint64, answered func(follows b
 		// Whether it has the entry does not matter, nor whether it is busy with a snapshot:
 		// it is in our term, so nobody was elected in a later one when it answered.
 		follows := err == nil && resp.Term == term
-		q.answered(s.ID, sent, resp.LastLog, follows)
-		answered(follows)
+		q.noteAnswer(s.ID, sent, resp.LastLog, follows)
+		done(follows)
 	})
 	return true
 }
 
-func (q *quorum) header() raft.RPCHeader {
-	return raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax,
-		ID:              []byte(q.id),
-		Addr:            q.transport.EncodePeer(q.id, q.transport.LocalAddr()),
-	}
-}
-
-func (q *quorum) answered(id raft.ServerID, sent time.Time, lastLog uint64, follows bool) {
+func (q *quorum) noteAnswer(id raft.ServerID, sent time.Time, lastLog uint64, follows bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c := q.contacts[id]
@@ -221,18 +217,5 @@ func (q *quorum) forget() {
 	defer q.mu.Unlock()
 	for id, c := range q.contacts {
 		q.contacts[id] = contact{pending: c.pending}
-	}
-}
-
-func errNotLeader() error {
-	err := api.Errorf(api.CodeUnavailable, "ask the leader: %w", ErrNotLeader)
-	err.RetryAfter = api.Seconds(1)
-	return err
-}
-
-func errNoQuorum() error {
-	return &api.Error{
-		Code: api.CodeUnavailable, RetryAfter: api.Seconds(1),
-		Message: "ask the other servers who leads: most of the voting servers did not answer: there is no quorum",
 	}
 }

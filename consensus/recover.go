@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/durable"
 )
@@ -20,8 +21,8 @@ type Recovery struct {
 	// Before are the members that the log knows; After is what they become: this node
 	// alone.
 	Before, After []Member
-	// LastLog is Raft's index of the last entry. Whether those since the last snapshot, at
-	// Snapshot, were committed nobody can tell any more: all of them are taken.
+	// LastLog is Raft's index of the last entry. Nobody can tell any more whether the entries since
+	// the last snapshot, at Snapshot, were committed: all of them are taken.
 	Snapshot, LastLog uint64
 	// Index is the state's index after all of them.
 	Index uint64
@@ -40,12 +41,7 @@ type RecoverOptions struct {
 // RecoverPreview returns what [Recover] would do to dir, and changes nothing. The node
 // must not be running.
 func RecoverPreview(dir string) (Recovery, error) {
-	o, err := openOffline(dir, RecoverOptions{})
-	if err != nil {
-		return Recovery{}, fmt.Errorf("preview recovery: %w", err)
-	}
-	r, err := o.preview()
-	return r, errors.Join(err, o.Close())
+	return runOffline("preview recovery", dir, RecoverOptions{}, (*offline).preview)
 }
 
 // Recover makes the stopped node of dir the only member of its cluster, for when most of
@@ -55,57 +51,55 @@ func RecoverPreview(dir string) (Recovery, error) {
 // directories that they have: they would be the old cluster, beside this one. Its node.json
 // names them, so that they can be refused: see [Identity].
 func Recover(dir string, options RecoverOptions) (Recovery, error) {
-	o, err := openOffline(dir, options)
-	if err != nil {
-		return Recovery{}, fmt.Errorf("recover: %w", err)
+	return runOffline("recover", dir, options, (*offline).recover)
+}
+
+func runOffline(what, dir string, options RecoverOptions, do func(*offline) (Recovery, error)) (r Recovery, err error) {
+	setDefault(&options.Logger, slog.New(slog.DiscardHandler))
+	if options.Now == nil {
+		options.Now = time.Now
 	}
-	r, err := o.recover()
-	if err = errors.Join(err, o.Close()); err != nil {
-		return r, fmt.Errorf("recover: %w", err)
+	o, err := openOffline(dir, options)
+	if err == nil {
+		r, err = do(o)
+		err = errors.Join(err, o.Close())
+	}
+	if err != nil {
+		return r, fmt.Errorf("%s: %w", what, err)
 	}
 	return r, nil
 }
 
 // offline is the Raft directory of a node that is not running.
 type offline struct {
-	*storage
+	*disk.Store
 	dir       string
-	id        identity
+	id        Identity
 	options   RecoverOptions
-	snapshots raft.SnapshotStore
+	latch     *disk.Latch
 	transport Transport
-	fault     error // of the latch
 }
 
 func openOffline(dir string, options RecoverOptions) (*offline, error) {
-	setDefault(&options.Logger, slog.New(slog.DiscardHandler))
-	if options.Now == nil {
-		options.Now = time.Now
-	}
-	if _, err := os.Stat(filepath.Join(dir, raftDirName, logFile)); err != nil {
+	if _, err := os.Stat(filepath.Join(dir, raftDirName, disk.LogName)); err != nil {
 		return nil, fmt.Errorf("look for a log: %w", err)
 	}
-	raw, err := openBolt(filepath.Join(dir, raftDirName, logFile), time.Second)
+	latch := disk.NewLatch(func(error) {})
+	store, err := disk.Open(disk.Config{
+		Dir: filepath.Join(dir, raftDirName), Latch: latch, Now: options.Now, Logger: options.Logger, RaftLogger: raftLogger(options.Logger),
+	})
 	if err != nil {
 		return nil, err
 	}
-	o := &offline{dir: dir, options: options}
-	o.storage = &storage{
-		rawStore: raw, latch: newLatch(func(err error) { o.fault = err }), now: options.Now,
-		makeRoom: func() bool { return false }, synced: func(time.Duration) {},
-	}
+	o := &offline{Store: store, dir: dir, options: options, latch: latch}
 	if err := o.identify(); err != nil {
 		return nil, errors.Join(err, o.Close())
 	}
 	return o, nil
 }
 
-func (o *offline) identify() (err error) {
-	o.snapshots, err = raft.NewFileSnapshotStoreWithLogger(filepath.Join(o.dir, raftDirName), 2, raftLogger(o.options.Logger))
-	if err != nil {
-		return fmt.Errorf("open snapshots: %w", err)
-	}
-	hasLog, err := raft.HasExistingState(o.storage, o.storage, o.snapshots)
+func (o *offline) identify() error {
+	hasLog, err := raft.HasExistingState(o, o, o.Snapshots)
 	if err != nil {
 		return fmt.Errorf("look for a log: %w", err)
 	}
@@ -137,15 +131,16 @@ func (o *offline) preview() (r Recovery, err error) {
 	}()
 	r.Node, r.ClusterID = o.id.ID, o.id.ClusterID
 	machine := o.newFSM()
-	members, err := raft.GetConfiguration(o.config(), machine, o.storage, o.storage, o.snapshots, o.transport)
+	members, err := raft.GetConfiguration(o.config(), machine, o, o, o.Snapshots, o.transport)
 	if err != nil {
 		return r, fmt.Errorf("read members: %w", err)
 	}
 	self := Member{ID: o.id.ID, Address: o.options.Address, Voter: true}
 	for _, s := range members.Servers {
-		r.Before = append(r.Before, Member{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter})
-		if string(s.ID) == self.ID && self.Address == "" {
-			self.Address = string(s.Address)
+		m := Member{ID: string(s.ID), Address: string(s.Address), Voter: s.Suffrage == raft.Voter}
+		r.Before = append(r.Before, m)
+		if m.ID == o.id.ID {
+			setDefault(&self.Address, m.Address)
 		}
 	}
 	if self.Address == "" {
@@ -157,7 +152,7 @@ func (o *offline) preview() (r Recovery, err error) {
 
 // replay plays the entries after the last snapshot, which m holds, into m.
 func (o *offline) replay(m *fsm, r *Recovery) error {
-	snapshots, err := o.snapshots.List()
+	snapshots, err := o.Snapshots.List()
 	if err != nil {
 		return fmt.Errorf("list snapshots: %w", err)
 	}
@@ -168,17 +163,11 @@ func (o *offline) replay(m *fsm, r *Recovery) error {
 	if err != nil {
 		return fmt.Errorf("read log: %w", err)
 	}
-	for i := r.Snapshot + 1; i <= last; i++ {
-		var l raft.Log
-		if err := o.GetLog(i, &l); err != nil {
-			return fmt.Errorf("read log entry %d: %w", i, err)
-		}
-		if l.Type == raft.LogCommand {
-			m.Apply(&l)
-		}
+	if err := m.replay(o, r.Snapshot+1, last); err != nil {
+		return err
 	}
 	r.LastLog, r.Index = max(r.Snapshot, last), m.store.View().Index()
-	return o.fault
+	return o.latch.Err()
 }
 
 func (o *offline) recover() (Recovery, error) {
@@ -198,14 +187,15 @@ func (o *offline) recover() (Recovery, error) {
 	if err := o.id.save(o.dir); err != nil {
 		return r, err
 	}
-	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(o.id.ID), Address: raft.ServerAddress(r.After[0].Address)}}}
-	err = raft.RecoverCluster(o.config(), o.newFSM(), o.storage, o.storage, o.snapshots, o.transport, members)
-	return r, errors.Join(err, o.fault)
+	self := raft.Server{ID: raft.ServerID(o.id.ID), Address: raft.ServerAddress(r.After[0].Address)}
+	members := raft.Configuration{Servers: []raft.Server{self}}
+	err = raft.RecoverCluster(o.config(), o.newFSM(), o, o, o.Snapshots, o.transport, members)
+	return r, errors.Join(err, o.latch.Err())
 }
 
 // Close lets go of the directory.
 func (o *offline) Close() error {
-	err := o.storage.Close()
+	err := o.Store.Close()
 	if o.transport != nil {
 		err = errors.Join(err, o.transport.Close())
 	}
@@ -217,30 +207,21 @@ const backupInfix = ".backup-"
 
 // backUp copies a directory, durably.
 func backUp(from, to string) error {
-	in, err := os.OpenRoot(from)
-	if err != nil {
+	if err := os.Mkdir(to, 0o700); err != nil {
 		return err
 	}
-	if err := os.Mkdir(to, 0o700); err != nil {
-		return errors.Join(err, in.Close())
+	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
+		return err
 	}
-	if err := os.CopyFS(to, in.FS()); err != nil {
-		return errors.Join(err, in.Close())
-	}
-	err = filepath.WalkDir(to, func(path string, _ os.DirEntry, err error) error {
+	err := filepath.WalkDir(to, func(path string, _ os.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		return syncPath(path)
+		f, err := os.Open(path) //nolint:gosec // the node's own directory
+		if err != nil {
+			return err
+		}
+		return errors.Join(f.Sync(), f.Close())
 	})
-	return errors.Join(err, in.Close(), durable.SyncDir(filepath.Dir(to)))
-}
-
-// syncPath makes a file or a directory durable.
-func syncPath(path string) error {
-	f, err := os.Open(path) //nolint:gosec // the node's own directory
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return errors.Join(err, durable.SyncDir(filepath.Dir(to)))
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/tenement-fleet/tenement/consensus/disk"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
@@ -20,7 +21,7 @@ func (w wrapped) WrappedReadCloser() io.ReadCloser { return w.ReadCloser }
 
 // A snapshot that comes late must not take back what has been applied since.
 func TestOldSnapshotIsLeftAlone(t *testing.T) {
-	f := &fsm{store: state.New(), latch: newLatch(func(error) {}), now: time.Now, applied: func(time.Duration) {}}
+	f := &fsm{store: state.New(), latch: disk.NewLatch(func(error) {}), now: time.Now, applied: func(time.Duration) {}}
 	apply := func(index uint64) {
 		c := &state.Command{PutService: &state.PutService{Service: *service(fmt.Sprintf("s%d", index))}}
 		b, err := c.Encode()
@@ -30,7 +31,7 @@ func TestOldSnapshotIsLeftAlone(t *testing.T) {
 		f.Apply(&raft.Log{Index: index, Type: raft.LogCommand, Data: state.Entry(b)})
 	}
 	restore := func(b []byte, index uint64) {
-		if err := f.Restore(wrapped{openSnapshot{io.NopCloser(bytes.NewReader(b)), index, 1}}); err != nil {
+		if err := f.Restore(wrapped{disk.OpenSnapshot{ReadCloser: io.NopCloser(bytes.NewReader(b)), Index: index, Term: 1}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -76,12 +77,12 @@ func TestUnfinishedSnapshotsAreRemoved(t *testing.T) {
 	if err := n.raft.Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := n.snapshots.Create(1, 100, 1, raft.Configuration{}, 1, n.cfg.Transport); err != nil {
+	if _, err := n.disk.Snapshots.Create(1, 100, 1, raft.Configuration{}, 1, n.cfg.Transport); err != nil {
 		t.Fatal(err)
 	}
 	closeNode(t, n)
 	n = open(t, testConfig(t, dir))
-	left, err := os.ReadDir(filepath.Join(n.disk.dir, "snapshots"))
+	left, err := os.ReadDir(filepath.Join(n.raftDir(), "snapshots"))
 	if err != nil || len(left) != 1 || filepath.Ext(left[0].Name()) != "" {
 		t.Errorf("left behind: %v %v", left, err)
 	}

@@ -7,29 +7,23 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// spread tells followers at once what is committed. Raft tells them with the next
-// entries, once the follower has those on its disk, and if there are none only after
-// CommitTimeout: a write through a follower would take 50 to 100 ms to become visible
-// there, and so would a placement to the node that is to start it.
-type spread struct {
-	applied chan struct{} // takes one: something has been applied since
-}
-
-func newSpread() *spread { return &spread{applied: make(chan struct{}, 1)} }
-
-// signal says that something was applied. It does not wait.
-func (s *spread) signal() {
+// wakeSpreader has followers told what is committed. It does not wait.
+func (n *Node) wakeSpreader() {
 	select {
-	case s.applied <- struct{}{}:
+	case n.commits <- struct{}{}:
 	default:
 	}
 }
 
+// spreadCommits tells followers at once what is committed, until ctx ends. Raft tells them with
+// the next entries, once the follower has those on its disk, and if there are none only after
+// CommitTimeout: a write through a follower would take 50 to 100 ms to become visible
+// there, and so would a placement to the node that is to start it.
 func (n *Node) spreadCommits(ctx context.Context) {
 	telling := map[raft.ServerID]*atomic.Bool{}
 	for {
 		select {
-		case <-n.spread.applied:
+		case <-n.commits:
 			n.spreadCommit(telling)
 		case <-ctx.Done():
 			return
@@ -47,10 +41,7 @@ func (n *Node) spreadCommit(telling map[raft.ServerID]*atomic.Bool) {
 	if !leads || n.leadsIn() != term {
 		return
 	}
-	for _, s := range n.servers() {
-		if string(s.ID) == n.id.ID {
-			continue
-		}
+	for _, s := range otherServers(n.raft, n.id.ID) {
 		busy := telling[s.ID]
 		if busy == nil {
 			busy = new(atomic.Bool)
@@ -62,7 +53,7 @@ func (n *Node) spreadCommit(telling map[raft.ServerID]*atomic.Bool) {
 		sent := n.quorum.ask(s, term, commit, func(follows bool) {
 			busy.Store(false)
 			if follows && n.raft.CommitIndex() > commit {
-				n.spread.signal()
+				n.wakeSpreader()
 			}
 		})
 		if !sent {

@@ -11,7 +11,7 @@ import (
 // which can apply an entry that the new leader has replaced (hashicorp/raft#695).
 type steadyTransport struct {
 	Transport
-	in <-chan raft.RPC // see [Node.sift]
+	in <-chan raft.RPC // see [Node.filterMessages]
 }
 
 // Consumer implements raft.Transport.
@@ -30,13 +30,14 @@ func memoryTransport(id string) Transport {
 // callElection makes the node behind t, whose id is given, stand for election now
 // instead of after its time-out. It is the message by which a leader hands over.
 func callElection(t Transport, id string) error {
-	req := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-		ProtocolVersion: raft.ProtocolVersionMax,
-		ID:              []byte(id),
-		Addr:            t.EncodePeer(raft.ServerID(id), t.LocalAddr()),
-	}}
+	req := &raft.TimeoutNowRequest{RPCHeader: rpcHeader(t, raft.ServerID(id))}
 	if err := t.TimeoutNow(raft.ServerID(id), t.LocalAddr(), req, new(raft.TimeoutNowResponse)); err != nil {
 		return fmt.Errorf("call election: %w", err)
 	}
 	return nil
+}
+
+// rpcHeader returns the header of the requests of the node behind t.
+func rpcHeader(t Transport, id raft.ServerID) raft.RPCHeader {
+	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: t.EncodePeer(id, t.LocalAddr())}
 }

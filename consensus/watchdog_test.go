@@ -43,17 +43,15 @@ func hung(t *testing.T) (n *Node, fatal *fatals, release func()) {
 	release = sync.OnceFunc(func() { close(gate) })
 	fatal = newFatals()
 	cfg := testConfig(t, t.TempDir())
-	cfg.Fatal, cfg.patience = fatal.call, stuckAfter/10 // it is the only one
-	cfg.wrap = func(s rawStore) rawStore {
-		return &faultyStore{s, func(string) error {
-			select {
-			case <-armed:
-				<-gate
-			default:
-			}
-			return nil
-		}}
-	}
+	cfg.Fatal, cfg.Testing.Patience = fatal.call, stuckAfter/10 // it is the only one
+	breakLog(&cfg, func(string) error {
+		select {
+		case <-armed:
+			<-gate
+		default:
+		}
+		return nil
+	})
 	n = open(t, cfg)
 	t.Cleanup(release) // before the Close that open has planned
 	close(armed)

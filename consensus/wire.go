@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
@@ -66,123 +67,70 @@ func decodeCommand(b []byte) (*state.Command, error) {
 	return &c, nil
 }
 
-// The kinds of a result's object.
-const (
-	kindService   = "service"
-	kindInstance  = "instance"
-	kindFleet     = "fleet"
-	kindRoute     = "route"
-	kindRoutes    = "routes"
-	kindNode      = "node"
-	kindToken     = "token"
-	kindJoinToken = "join_token"
-	kindSecret    = "secret"
-	kindCount     = "count"
-	kindText      = "text"
-)
+// kinds are the types of a result's object, by their names between servers.
+var kinds = map[string]reflect.Type{
+	"service":    reflect.TypeFor[*api.Service](),
+	"instance":   reflect.TypeFor[*api.Instance](),
+	"fleet":      reflect.TypeFor[*api.Fleet](),
+	"route":      reflect.TypeFor[*api.Route](),
+	"routes":     reflect.TypeFor[[]*api.Route](),
+	"node":       reflect.TypeFor[*api.Node](),
+	"token":      reflect.TypeFor[*api.Token](),
+	"join_token": reflect.TypeFor[*api.JoinToken](),
+	"secret":     reflect.TypeFor[*state.Secret](),
+	"bundle":     reflect.TypeFor[*api.Bundle](),
+	"run":        reflect.TypeFor[*api.Run](),
+	"count":      reflect.TypeFor[int](),
+	"text":       reflect.TypeFor[string](),
+}
 
 func encodeResult(res state.Result, err error) ForwardResult {
+	out := ForwardResult{Index: res.Index}
+	if err == nil && res.Object != nil {
+		for kind, t := range kinds {
+			if t == reflect.TypeOf(res.Object) {
+				out.Kind = kind
+				out.Object, err = json.Marshal(res.Object)
+			}
+		}
+	}
 	if err != nil {
 		return ForwardResult{Index: res.Index, Error: encodeError(err)}
 	}
-	out := ForwardResult{Index: res.Index}
-	switch res.Object.(type) {
-	case *api.Service:
-		out.Kind = kindService
-	case *api.Instance:
-		out.Kind = kindInstance
-	case *api.Fleet:
-		out.Kind = kindFleet
-	case *api.Route:
-		out.Kind = kindRoute
-	case []*api.Route:
-		out.Kind = kindRoutes
-	case *api.Node:
-		out.Kind = kindNode
-	case *api.Token:
-		out.Kind = kindToken
-	case *api.JoinToken:
-		out.Kind = kindJoinToken
-	case *state.Secret:
-		out.Kind = kindSecret
-	case int:
-		out.Kind = kindCount
-	case string:
-		out.Kind = kindText
-	default:
-		return out
-	}
-	b, err := json.Marshal(res.Object)
-	if err != nil {
-		return ForwardResult{Index: res.Index, Error: encodeError(fmt.Errorf("encode result: %w", err))}
-	}
-	out.Object = b
 	return out
 }
 
 func encodeError(err error) *ForwardError {
-	out := &ForwardError{Code: api.CodeOf(err), Message: err.Error(), Again: neverHappened(err)}
+	out := &ForwardError{Code: api.CodeOf(err), Message: err.Error(), Fields: api.FieldsOf(err), Again: neverHappened(err)}
 	if e, ok := errors.AsType[*api.Error](err); ok {
-		out.Fields, out.RetryAfter = e.Fields, e.RetryAfter
-	} else if e, ok := errors.AsType[api.FieldErrors](err); ok {
-		out.Fields, out.Bare = e, true
+		out.RetryAfter = e.RetryAfter
+	} else {
+		out.Bare = len(out.Fields) > 0
 	}
 	return out
 }
 
-// decode returns what the leader's answer means.
+// decode returns what the leader's answer means. A newer leader may answer with an object of an
+// unknown kind, to a command of which this node wants none.
 func (r *ForwardResult) decode() (state.Result, error) {
 	res := state.Result{Index: r.Index}
 	if r.Error != nil {
 		return res, r.Error.decode()
 	}
-	var err error
-	switch r.Kind {
-	case kindService:
-		res.Object, err = decodePointer[api.Service](r.Object)
-	case kindInstance:
-		res.Object, err = decodePointer[api.Instance](r.Object)
-	case kindFleet:
-		res.Object, err = decodePointer[api.Fleet](r.Object)
-	case kindRoute:
-		res.Object, err = decodePointer[api.Route](r.Object)
-	case kindRoutes:
-		res.Object, err = decodeObject[[]*api.Route](r.Object)
-	case kindNode:
-		res.Object, err = decodePointer[api.Node](r.Object)
-	case kindToken:
-		res.Object, err = decodePointer[api.Token](r.Object)
-	case kindJoinToken:
-		res.Object, err = decodePointer[api.JoinToken](r.Object)
-	case kindSecret:
-		res.Object, err = decodePointer[state.Secret](r.Object)
-	case kindCount:
-		res.Object, err = decodeObject[int](r.Object)
-	case kindText:
-		res.Object, err = decodeObject[string](r.Object)
-	case "":
-	default: // from a newer leader, for a command of which this node wants no object
+	t, ok := kinds[r.Kind]
+	if !ok {
+		return res, nil
+	}
+	object := reflect.New(t)
+	err := json.Unmarshal(r.Object, object.Interface())
+	if err == nil && string(r.Object) == "null" {
+		err = errors.New("it has no object")
 	}
 	if err != nil {
 		return res, api.Errorf(api.CodeInternal, "read the leader's answer: %w", err)
 	}
+	res.Object = object.Elem().Interface()
 	return res, nil
-}
-
-func decodePointer[T any](b []byte) (*T, error) {
-	v, err := decodeObject[T](b)
-	return &v, err
-}
-
-func decodeObject[T any](b []byte) (T, error) {
-	var v *T
-	if err := json.Unmarshal(b, &v); err != nil {
-		return *new(T), err
-	}
-	if v == nil {
-		return *new(T), errors.New("it has no object")
-	}
-	return *v, nil
 }
 
 func (e *ForwardError) decode() error {

@@ -64,8 +64,7 @@ func TestDiskFull(t *testing.T) {
 	s := newTen(t, appConfig("idle_timeout = 1", ""))
 	s.onDisk("300m")
 	s.start()
-	s.run("spawn", "app:one")
-	pid := s.waitState("app:one", api.StateRunning).Observed.PID
+	pid := s.startedPID("spawn", "app:one")
 
 	free := s.fill()
 	_, stderr, code := s.exec("weight", "app:one", "5")

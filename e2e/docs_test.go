@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"github.com/tenement-fleet/tenement/e2e/manual"
 )
 
 // envLoopback makes this program, in a network namespace of its own, raise the loopback
@@ -45,16 +48,16 @@ func raiseLoopback(script string) error {
 	return syscall.Exec(shell, []string{"bash", script}, os.Environ()) //nolint:gosec // a test's own script
 }
 
-// TestDocumentedCommands types what README.md and docs/operations.md say about several
-// servers, line by line, as written.
+// TestDocumentedCommands types the commands of the manual, line by line, as written.
 func TestDocumentedCommands(t *testing.T) {
-	for _, doc := range []string{"README.md", "docs/operations.md"} {
+	for _, doc := range []string{"README.md", "docs/deploy.md", "docs/cluster.md"} {
 		t.Run(filepath.Base(doc), func(t *testing.T) {
+			t.Parallel()
 			text, err := os.ReadFile(filepath.Join("..", doc))
 			if err != nil {
 				t.Fatal(err)
 			}
-			lines := documented(string(text))
+			lines := manual.Commands(string(text), "")
 			if len(lines) < 10 {
 				t.Fatalf("%s has %d commands to run", doc, len(lines))
 			}
@@ -63,22 +66,8 @@ func TestDocumentedCommands(t *testing.T) {
 	}
 }
 
-var runnable = regexp.MustCompile("(?s)<!-- run: [^>]*-->\n```console\n(.*?)```")
-
-// documented returns the commands of a page's blocks that are marked to be run.
-func documented(page string) (lines []string) {
-	for _, block := range runnable.FindAllStringSubmatch(page, -1) {
-		for line := range strings.Lines(block[1]) {
-			if command, ok := strings.CutPrefix(strings.TrimSpace(line), "$ "); ok {
-				lines = append(lines, command)
-			}
-		}
-	}
-	return lines
-}
-
 var (
-	serves = regexp.MustCompile(`^ten serve .*--bind (\S+) .*--node-name (\S+)\b.*&$`)
+	serves = regexp.MustCompile(`^ten serve (?:.*--bind (\S+) .*--node-name (\S+)\b.*)?&$`)
 	kills  = regexp.MustCompile(`^kill -9 (.*)$`)
 )
 
@@ -86,7 +75,7 @@ var (
 // person sees and waits for, it waits for: that a server serves, that a process is gone.
 func script(lines []string) string {
 	b := &strings.Builder{}
-	b.WriteString("set -eu\ntrap 'rc=$?; set +e; kill -INT $(jobs -p) 2>/dev/null; wait; exit $rc' EXIT\n")
+	b.WriteString("set -euo pipefail\ntrap 'rc=$?; set +e; kill -INT $(jobs -p) 2>/dev/null; wait; exit $rc' EXIT\n")
 	for _, line := range lines {
 		fmt.Fprintf(b, "echo %s\n", "'+ "+strings.ReplaceAll(line, "'", `'\''`)+"'")
 		if strings.HasPrefix(line, "curl ") {
@@ -94,8 +83,8 @@ func script(lines []string) string {
 		}
 		b.WriteString(line + "\n")
 		if m := serves.FindStringSubmatch(line); m != nil {
-			fmt.Fprintf(b, "%s=$!\n", strings.ToUpper(m[2]))
-			fmt.Fprintf(b, "for n in $(seq 300); do curl -so /dev/null http://%s:8080/health && break; sleep 0.1; done; curl -sSf -o /dev/null http://%[1]s:8080/health\n", m[1])
+			fmt.Fprintf(b, "%s=$!\n", strings.ToUpper(cmp.Or(m[2], "server")))
+			fmt.Fprintf(b, "for n in $(seq 300); do curl -so /dev/null http://%s:8080/health && break; sleep 0.1; done; curl -sSf -o /dev/null http://%[1]s:8080/health\n", cmp.Or(m[1], "127.0.0.1"))
 		}
 		if m := kills.FindStringSubmatch(line); m != nil {
 			fmt.Fprintf(b, "wait %s || true\n", m[1])
@@ -122,7 +111,7 @@ func killBelow(dir string) {
 }
 
 func runDocumented(t *testing.T, lines []string) {
-	for _, tool := range []string{"bash", "curl"} {
+	for _, tool := range []string{"bash", "curl", "python3"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("%s is not installed", tool)
 		}
@@ -148,9 +137,6 @@ func runDocumented(t *testing.T, lines []string) {
 		t.Fatalf("build hello: %v\n%s", err, out)
 	}
 	t.Cleanup(func() { killBelow(dir) })
-	if !strings.Contains(strings.Join(lines, "\n"), "ten init") {
-		lines = append([]string{"ten init --name hello --command ./hello"}, lines...)
-	}
 	path := filepath.Join(dir, "script.sh")
 	if err := os.WriteFile(path, []byte(script(lines)), 0o600); err != nil {
 		t.Fatal(err)
@@ -163,7 +149,7 @@ func runDocumented(t *testing.T, lines []string) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, self) //nolint:gosec // this test's own binary
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), envLoopback+"="+path, "PATH="+bin+":"+os.Getenv("PATH"), "TENEMENT_CONFIG=")
+	cmd.Env = append(os.Environ(), envLoopback+"="+path, "PATH="+bin+":"+os.Getenv("PATH"), "TENEMENT_CONFIG=", "TENEMENT_DATA_DIR="+filepath.Join(dir, "data"))
 	cmd.SysProcAttr = ownNetwork()
 	cmd.WaitDelay = time.Second // servers that are left hold the output open
 	var out bytes.Buffer

@@ -16,6 +16,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -49,6 +51,9 @@ func TestMain(m *testing.M) {
 			// As make build compiles it, so that the tutorial's has little left to do.
 			cmd := exec.Command("go", "build", "-o", target, pkg)
 			cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+			if target == tenBinary && os.Getenv("TEN_E2E_RACE") != "" {
+				cmd.Args, cmd.Env = slices.Insert(cmd.Args, 2, "-race"), append(cmd.Env, "CGO_ENABLED=1")
+			}
 			if out, err := cmd.CombinedOutput(); err != nil {
 				fmt.Fprintf(os.Stderr, "build %s: %v\n%s", pkg, err, out)
 				return 1
@@ -81,10 +86,11 @@ type ten struct {
 	flags   []string            // besides these
 	client  *http.Client
 
-	mu   sync.Mutex
-	cmd  *exec.Cmd
-	logs *tail
-	done chan struct{}
+	mu    sync.Mutex
+	cmd   *exec.Cmd
+	logs  *tail
+	done  chan struct{}
+	ended *os.ProcessState // of the last process that was signalled
 }
 
 // newTen writes the configuration and returns a server that is not started yet.
@@ -111,12 +117,32 @@ func newTen(t *testing.T, toml string) *ten {
 	t.Cleanup(func() {
 		s.client.CloseIdleConnections()
 		s.interrupt()
-		if t.Failed() && s.logs != nil {
-			t.Logf("the server printed:\n%s", s.logs)
-		}
+		s.endSuccessor()
+		s.report()
 		os.RemoveAll(dir)
 	})
 	return s
+}
+
+// crashed matches the first line of what Go's runtime prints about a fault.
+var crashed = regexp.MustCompile(`(?m)^(panic: |fatal error: |WARNING: DATA RACE)`)
+
+// report fails a test whose server has crashed. For a failed test it shows how the server ended, and
+// the end of its output.
+func (s *ten) report() {
+	if s.logs == nil {
+		return
+	}
+	const most = 6000 // bytes; a long output pushes the cause out of CI's excerpt
+	out := s.logs.String()
+	if at := crashed.FindStringIndex(out); at != nil {
+		s.t.Errorf("the server has crashed:\n%.*s", most, out[at[0]:])
+	} else if s.t.Failed() {
+		if !testing.Verbose() {
+			out = out[max(0, len(out)-most):]
+		}
+		s.t.Logf("the server ended with %v, and printed:\n%s", s.ended, out)
+	}
 }
 
 // startTen is newTen followed by start.
@@ -210,7 +236,7 @@ func (s *ten) signal(sig syscall.Signal) {
 		_ = s.cmd.Process.Kill()
 		<-s.done
 	}
-	s.cmd = nil
+	s.cmd, s.ended = nil, s.cmd.ProcessState
 }
 
 // get requests path of host and returns status and body.
@@ -297,6 +323,18 @@ func (s *ten) instances() map[string]*api.Instance {
 	return byName
 }
 
+// startedPID runs a command that starts an instance, and returns the pid in its answer. A later
+// question may find the instance asleep.
+func (s *ten) startedPID(command, ref string) int {
+	s.t.Helper()
+	var in api.Instance
+	out := s.run(command, ref, "--json")
+	if err := json.Unmarshal([]byte(out), &in); err != nil || in.Observed == nil || in.Observed.PID == 0 {
+		s.t.Fatalf("ten %s %s: %s, %v", command, ref, out, err)
+	}
+	return in.Observed.PID
+}
+
 // local calls the HTTP API through the admin socket.
 func (s *ten) local(ctx context.Context, method, path string, out any) (index uint64, err error) {
 	return s.send(ctx, method, path, nil, out)
@@ -363,6 +401,20 @@ func (s *ten) waitState(ref string, states ...api.State) *api.Instance {
 				return &in
 			}
 		}
+	}
+}
+
+// printed waits until the server's output has each text. The output comes through a pipe, so it may
+// arrive after an answer or the server's end.
+func (s *ten) printed(texts ...string) {
+	s.t.Helper()
+	for _, text := range texts {
+		until(s.t, patience, func() error {
+			if !strings.Contains(s.logs.String(), text) {
+				return fmt.Errorf("the server does not say %q", text)
+			}
+			return nil
+		})
 	}
 }
 

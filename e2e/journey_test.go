@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/proc"
 )
 
 // exampleConfig returns an example's tenement.toml with its workdir made absolute and
@@ -110,10 +111,8 @@ func notesCommands(t *testing.T, s *ten) {
 	}
 
 	before := s.instances()["notes:v2"]
-	s.run("restart", "notes:v2")
-	after := s.waitState("notes:v2", api.StateRunning)
-	if before.Observed != nil && before.Observed.PID != 0 && before.Observed.PID == after.Observed.PID {
-		t.Errorf("restart kept pid %d", after.Observed.PID)
+	if pid := s.startedPID("restart", "notes:v2"); before.Observed != nil && before.Observed.PID == pid {
+		t.Errorf("restart kept pid %d", pid)
 	}
 
 	s.run("stop", "notes:alice")
@@ -345,8 +344,8 @@ func buildExample(t *testing.T, name string) string {
 // waitGone waits until pid has ended, through its pidfd.
 func waitGone(t *testing.T, pid int) {
 	t.Helper()
-	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) {
+	fd, err := proc.Open(pid)
+	if errors.Is(err, os.ErrProcessDone) {
 		return
 	} else if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ import (
 // line that the programs numbered is there exactly once.
 func TestKillNine(t *testing.T) {
 	// So often that all lines of the test fit into one answer of the API.
-	instances, rounds, tick := 10, 3, "2ms"
+	instances, rounds, tick := 10, 3, "10ms"
 	if long() {
 		instances, rounds, tick = 50, 20, "20ms"
 	}
@@ -174,18 +174,18 @@ func TestUpgradeUnderLoad(t *testing.T) {
 	if got := s.instances()["app:one"].Observed.PID; got != pid {
 		t.Errorf("app:one was restarted: pid %d, was %d", got, pid)
 	}
-	s.adopt()
 }
 
-// adopt makes the harness end the server that an upgrade left behind: it is no child
-// of the test, so its pid comes from the server itself.
-func (s *ten) adopt() {
-	s.t.Helper()
-	pid := s.pid()
-	s.t.Cleanup(func() {
-		_ = syscall.Kill(pid, syscall.SIGINT)
-		waitGone(s.t, pid)
-	})
+// endSuccessor ends the server that an upgrade or a reload has left behind, if one answers. It is no
+// child of the test. Its pid is asked for now, because a remembered pid may be another process's.
+func (s *ten) endSuccessor() {
+	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	defer cancel()
+	var telemetry api.Telemetry
+	if _, err := s.local(ctx, "GET", "/api/telemetry", &telemetry); err == nil {
+		_ = syscall.Kill(telemetry.PID, syscall.SIGINT) // waitGone tells
+		waitGone(s.t, telemetry.PID)
+	}
 }
 
 // pid returns the process id of the server that answers.

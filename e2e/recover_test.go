@@ -24,9 +24,7 @@ func TestRecoveredWithoutThem(t *testing.T) {
 		case <-time.After(patience):
 			t.Fatalf("%s goes on as if it were one of the cluster", s.host)
 		}
-		if said := s.logs.String(); !strings.Contains(said, "recovered without this server") || !strings.Contains(said, "to let it join again as a new one") {
-			t.Errorf("%s does not say what to do", s.host)
-		}
+		s.printed("recovered without this server", "to let it join again as a new one")
 	}
 	if got := one.run("scale", "app:after", "2"); !strings.Contains(got, "2") || len(one.cluster().Members) != 1 {
 		t.Errorf("the recovered cluster is not what it was: %s", got)

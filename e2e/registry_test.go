@@ -348,7 +348,6 @@ func TestUpgradeOverTLS(t *testing.T) {
 		enough(t, &done, 100)
 		s.run("upgrade")
 	}
-	s.adopt()
 	enough(t, &done, 100)
 	stop.Store(true)
 	wg.Wait()

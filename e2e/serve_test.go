@@ -78,11 +78,7 @@ func TestMissing(t *testing.T) {
 			t.Errorf("%s: unable %t, reason %q, want one with %q", name, in.Observed.Unable, in.Observed.Reason, l.want)
 		}
 	}
-	for _, want := range []string{"service.program.command", "service.name.command", "service.directory.workdir"} {
-		if !strings.Contains(s.logs.String(), want) {
-			t.Errorf("the log does not name %s", want)
-		}
-	}
+	s.printed("service.program.command", "service.name.command", "service.directory.workdir")
 }
 
 // TestSecondServe: two servers never share a data directory.

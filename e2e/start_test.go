@@ -105,7 +105,7 @@ func TestWrongPort(t *testing.T) {
 	port := strconv.Itoa(freePort(t))
 	s := startTen(t, appConfig("startup_timeout = 1", "PORT = "+strconv.Quote(port)))
 	out, text, code := s.exec("spawn", "app:one")
-	if want := "listens on port " + port + ", not on its $PORT"; code != 4 || !strings.Contains(text, want) {
+	if want := "($PORT); it listens on :" + port; code != 4 || !strings.Contains(text, want) {
 		t.Errorf("spawn: exit %d, %s%s\nwant %q", code, out, text, want)
 	}
 }

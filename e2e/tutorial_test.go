@@ -24,25 +24,8 @@ func TestTutorial(t *testing.T) {
 		need(t, tool)
 	}
 	t.Parallel()
-	text, err := os.ReadFile("../docs/tutorial.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	steps, err := tutorialSteps(string(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir, err := os.MkdirTemp("", "t-") // sockets have short names
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	home, start := filepath.Join(dir, "home"), filepath.Join(dir, "start")
-	for _, d := range []string{home, start} {
-		if err := os.Mkdir(d, 0o700); err != nil {
-			t.Fatal(err)
-		}
-	}
+	steps := readTutorial(t, "tutorial.md")
+	dir, home, start := tutorialDirs(t)
 	publish(t, filepath.Join(dir, "published"), home)
 	r := &reader{t: t, terminals: openTerminals(t, start, tutorialEnv(t, home), 2), where: start}
 	for _, s := range steps {
@@ -52,6 +35,36 @@ func TestTutorial(t *testing.T) {
 	if left, err := os.ReadDir(start); err != nil || slices.ContainsFunc(left, os.DirEntry.IsDir) {
 		t.Errorf("the page leaves behind %v, %v", left, err)
 	}
+}
+
+func readTutorial(t *testing.T, page string) []step {
+	t.Helper()
+	text, err := os.ReadFile("../docs/" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	steps, err := tutorialSteps(string(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return steps
+}
+
+// tutorialDirs makes a directory with an empty home, and the place where the reader starts.
+func tutorialDirs(t *testing.T) (dir, home, start string) {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "t-") // sockets have short names
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	home, start = filepath.Join(dir, "home"), filepath.Join(dir, "start")
+	for _, d := range []string{home, start} {
+		if err := os.Mkdir(d, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir, home, start
 }
 
 // reader does what the page says.
@@ -109,17 +122,19 @@ type step struct {
 }
 
 // stays reports whether it is a command that does not return.
-func (s step) stays() bool { return strings.Contains(s.text, "ten serve ") }
+func (s step) stays() bool {
+	return strings.Contains(s.text, "ten serve ") && !strings.Contains(s.text+" ", " & ")
+}
 
 const interrupt = "\x03"
 
 var (
 	atTerminal = regexp.MustCompile(`^<!-- terminal ([12])(: Ctrl-C)? -->$`)
-	fileTitle  = regexp.MustCompile(`^# ([a-z0-9._-]+)$`)
+	fileTitle  = regexp.MustCompile(`^(?:#|//) ([a-z0-9._-]+)$`)
 )
 
 // tutorialSteps reads the page. A comment before a block of commands names the terminal,
-// and may have Ctrl-C pressed there first; a block of HCL begins with the file's name.
+// and may have Ctrl-C pressed there first; a block of code begins with the file's name.
 func tutorialSteps(page string) (steps []step, err error) {
 	at := 0    // the terminal
 	kind := "" // of the block that the line is in
@@ -139,12 +154,13 @@ func tutorialSteps(page string) (steps []step, err error) {
 			kind, at = "", 0
 		case strings.HasPrefix(line, "```"):
 			kind = line[3:]
-			if kind == "hcl" {
+			if kind == "hcl" || kind == "js" || kind == "toml" {
+				kind = "file"
 				steps = append(steps, step{line: i + 2})
 			} else if kind != "console" || at == 0 {
 				return nil, fmt.Errorf("line %d: a block of %q, terminal %d", i+1, kind, at)
 			}
-		case kind == "hcl":
+		case kind == "file":
 			if title := fileTitle.FindStringSubmatch(line); last.file == "" && title != nil {
 				last.file = title[1]
 			}
@@ -159,7 +175,7 @@ func tutorialSteps(page string) (steps []step, err error) {
 		if s := &steps[i]; s.shows != "" {
 			s.prints = pattern(s)
 		} else if s.terminal == 0 && s.file == "" {
-			return nil, fmt.Errorf("line %d: a block of HCL begins with `# FILE`", s.line)
+			return nil, fmt.Errorf("line %d: a block of code begins with `# FILE`", s.line)
 		}
 	}
 	return steps, nil

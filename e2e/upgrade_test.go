@@ -145,7 +145,6 @@ func TestKillDuringUpgrade(t *testing.T) {
 		default:
 			waitGone(t, old)
 			outcomes["killed "+side+": the new one serves"]++
-			s.adopt()
 		}
 		in := s.waitState("app:one", api.StateRunning)
 		if in.Observed.PID != pid || in.EffectiveWeight() != round%100 {
@@ -212,12 +211,10 @@ func TestWebSocketAcrossUpgrade(t *testing.T) {
 	pid := s.waitState("chat:lobby", api.StateRunning).Observed.PID
 	old := s.pid()
 	s.run("upgrade")
-	s.adopt()
 	if now := s.pid(); now == old {
 		t.Fatalf("not upgraded: pid %d", now)
 	}
 	s.run("upgrade")
-	s.adopt()
 	s.run("spawn", "chat:empty")
 	s.waitState("chat:empty", api.StateAsleep)
 	// Twice the idle time-out: nothing changes in it.
@@ -272,7 +269,6 @@ func TestInFlightAcrossUpgrade(t *testing.T) {
 	}
 	s.waitListed("app:two")
 	s.run("upgrade")
-	s.adopt()
 	for n := 0; ; n++ { // the follower has to find the new server first
 		s.want("one.app.localhost", fmt.Sprintf("/say?line=hello-%d", n), "")
 		select {
@@ -318,7 +314,6 @@ func TestDescriptors(t *testing.T) {
 	}
 	check("one")
 	s.run("upgrade")
-	s.adopt()
 	check("two")
 }
 
@@ -337,8 +332,8 @@ func (s *ten) visit(ctx context.Context) *websocket.Conn {
 
 // TestReusedPID: while ten is away an instance ends and another process gets its pid. The
 // next ten starts the instance again and never touches the stranger.
+// It runs alone, because it sets the machine's counter of pids back.
 func TestReusedPID(t *testing.T) {
-	t.Parallel()
 	s := startTen(t, appConfig("isolation = \"process\"", "")+"\n[instances]\napp = [\"one\"]\n")
 	pid := s.waitState("app:one", api.StateRunning).Observed.PID
 	s.kill()
@@ -375,8 +370,14 @@ func waitReaped(t *testing.T, pid int) {
 // processWithPID starts a process with the pid given, which sleeps until the test ends.
 func processWithPID(t *testing.T, pid int) *os.Process {
 	t.Helper()
+	// The counter is the whole machine's. Left behind, it gives other tests' processes the pids of
+	// those that have just ended.
+	const counter = "/proc/sys/kernel/ns_last_pid"
+	if last, err := os.ReadFile(counter); err == nil {
+		defer func() { _ = os.WriteFile(counter, last, 0) }() // the loop reports a refusal
+	}
 	for range 1000 {
-		err := os.WriteFile("/proc/sys/kernel/ns_last_pid", []byte(strconv.Itoa(pid-1)), 0)
+		err := os.WriteFile(counter, []byte(strconv.Itoa(pid-1)), 0)
 		if err != nil {
 			t.Skipf("skipped: needs root to choose a pid: %v", err)
 		}

@@ -25,7 +25,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
 )
 
-// The variables that stand in for attributes of the configuration that are left out.
+// The environment variables that replace attributes that the configuration leaves out.
 const (
 	EnvEndpoints = "TEN_ENDPOINTS" // separated by commas or blanks
 	EnvToken     = "TEN_TOKEN"     //nolint:gosec // a name
@@ -124,17 +124,20 @@ func (p *Provider) client(ctx context.Context, c config, diags *diag.Diagnostics
 	return cl
 }
 
-// endpoints returns the servers that are configured. A list that came out empty is none of
-// these: what it was meant to hold is another cluster than the default.
+// endpoints returns the configured servers. An empty list is an error, not the default endpoint: it
+// was meant to name another cluster.
 func (p *Provider) endpoints(ctx context.Context, c config, diags *diag.Diagnostics) []string {
 	if c.Endpoints.IsNull() {
-		text := p.getenv(EnvEndpoints)
+		text, from := p.variable(EnvEndpoints)
 		if text == "" {
 			return []string{DefaultEndpoint}
 		}
 		out := strings.FieldsFunc(typed.Text(text), func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 		if len(out) == 0 {
-			diags.AddError("No endpoints", EnvEndpoints+" is set, and names no server. Unset it to use "+DefaultEndpoint+".")
+			diags.AddError("No endpoints", from+" is set, and names no server. Unset it to use "+DefaultEndpoint+".")
+		}
+		for i := range out {
+			out[i] = typed.ServerURL(out[i]) // the command line reads the same variable
 		}
 		return out
 	}
@@ -153,18 +156,24 @@ func (p *Provider) endpoints(ctx context.Context, c config, diags *diag.Diagnost
 // tryTimeout bounds one answer of one server: after it the next server is asked.
 const tryTimeout = 20 * time.Second
 
-// leaderPatience bounds the tries while there is no leader, beside the seconds that a server
-// itself waits for one: more than elections and upgrades take.
+// leaderPatience bounds the tries while there is no leader. A server itself waits some seconds for
+// one first. Elections and upgrades take less.
 const leaderPatience = 15 * time.Second
 
-func (p *Provider) getenv(name string) string {
+// variable returns the value of a variable under any of its names, and that name.
+func (p *Provider) variable(name string) (value, from string) {
 	if p.Getenv == nil {
-		return os.Getenv(name)
+		return typed.Variable(os.Getenv, name)
 	}
-	return p.Getenv(name)
+	return typed.Variable(p.Getenv, name)
 }
 
-// readCA returns the PEM that is given, or that is in the file given.
+func (p *Provider) getenv(name string) string {
+	value, _ := p.variable(name)
+	return value
+}
+
+// readCA returns the PEM in s, or in the file that s names.
 func readCA(s string) ([]byte, error) {
 	if s == "" {
 		return nil, nil
@@ -183,5 +192,5 @@ func readCA(s string) ([]byte, error) {
 	return []byte(pem), nil
 }
 
-// first returns the first text that says anything, as it was meant.
+// first returns the first text that is not empty, without what editors put around it.
 func first(a, b string) string { return cmp.Or(typed.Text(a), typed.Text(b)) }

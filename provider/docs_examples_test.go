@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"filippo.io/age"
 	"github.com/hashicorp/terraform-plugin-go/tfprotov6"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -45,11 +46,13 @@ type exampleRun struct {
 // and found unchanged, no secret is kept, and destroy leaves nothing. What terraform 1.11
 // can't do yet is done by protocol, with the examples' own configuration.
 func TestDocExamples(t *testing.T) {
+	backups := t.TempDir()                                      // is removed after the cluster has stopped
 	c := acctest.Here(t, 2, acctest.Config{TOML: examplesTOML}) // data sources tell of nodes, none of which may be lost
 	r := &exampleRun{Dir: acctest.Workspace(t, t.TempDir()), c: c, t: t}
 	r.Env = append(r.Env, "TEN_TOKEN="+c.Token, "TEN_ENDPOINTS="+strings.Join(c.Endpoints, ","), "TF_VAR_api_key="+exampleSecret)
 	r.provider()
 	r.modules()
+	r.repository(backups)
 	r.run("get")
 	r.run("apply", "-auto-approve")
 	r.run("plan", "-out=second.plan", "-detailed-exitcode") // fails if there is a change
@@ -106,6 +109,17 @@ func (r *exampleRun) provider() {
 	r.Write("ten-ca.pem", string(ca))
 }
 
+// repository gives the example of ten_backup a key and a directory.
+func (r *exampleRun) repository(dir string) {
+	const file, mount = "resources/ten_backup/resource.tf", `= "/mnt/backups"`
+	key, err := age.GenerateX25519Identity()
+	if err != nil || !strings.Contains(r.example(file), mount) {
+		r.t.Fatalf("no key (%v), or no %s in %s", err, mount, file)
+	}
+	r.Write("backup.key", key.String()+"\n")
+	r.Write(file, strings.Replace(r.example(file), mount, fmt.Sprintf("= %q", dir), 1))
+}
+
 // moduleName names the module of an example.
 func moduleName(dir, name string) string { return strings.ReplaceAll(dir, "-", "_") + "_" + name }
 
@@ -151,7 +165,11 @@ func (r *exampleRun) copy(dir string) {
 		r.t.Fatal(err)
 	}
 	for _, f := range all {
-		if !strings.HasPrefix(f.Name(), "import") { // only a root module imports
+		if f.IsDir() {
+			if err := os.CopyFS(filepath.Join(to, f.Name()), os.DirFS(filepath.Join(docExamples, dir, f.Name()))); err != nil {
+				r.t.Fatal(err)
+			}
+		} else if !strings.HasPrefix(f.Name(), "import") { // only a root module imports
 			r.Write(filepath.Join(dir, f.Name()), r.example(dir, f.Name()))
 		}
 	}
@@ -310,8 +328,8 @@ func (r *exampleRun) identities(p *acctest.Protocol) {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	for name, schema := range p.Schemas.ResourceSchemas {
-		id := ids.IdentitySchemas[name]
+	for _, name := range r.importable() {
+		id, schema := ids.IdentitySchemas[name], p.Schemas.ResourceSchemas[name]
 		identity := r.inner(r.example("resources", name, "import-by-identity.tf"))
 		var parts []string
 		for _, a := range id.IdentityAttributes {
@@ -355,7 +373,7 @@ func (r *exampleRun) tokenID() string {
 // imports has terraform forget what the examples import, and imports it as they say.
 func (r *exampleRun) imports() {
 	forget, blocks := []string{"state", "rm"}, ""
-	for _, page := range r.resourceNames() {
+	for _, page := range r.importable() {
 		m := importLine.FindStringSubmatch(r.example("resources", page, "import.sh"))
 		address := "module." + moduleName("resources", page) + "." + m[1]
 		forget = append(forget, address)
@@ -370,8 +388,9 @@ func (r *exampleRun) imports() {
 	r.run("plan", "-out=third.plan", "-detailed-exitcode")
 }
 
-func (r *exampleRun) resourceNames() []string {
-	return slices.Sorted(maps.Keys(acctest.Speak(r.t).Schemas.ResourceSchemas))
+func (r *exampleRun) importable() []string {
+	all := slices.Sorted(maps.Keys(acctest.Speak(r.t).Schemas.ResourceSchemas))
+	return slices.DeleteFunc(all, func(name string) bool { return name == notImported })
 }
 
 // secrets searches what Terraform has kept and printed.
@@ -386,7 +405,8 @@ func (r *exampleRun) secrets() {
 		kept[name] = contents(r.t, filepath.Join(r.Path, name))
 	}
 	for name, text := range kept {
-		if strings.Contains(text, exampleSecret) || strings.Contains(text, strings.TrimSpace(string(join))) || token.MatchString(text) {
+		if strings.Contains(text, exampleSecret) || strings.Contains(text, strings.TrimSpace(string(join))) || token.MatchString(text) ||
+			strings.Contains(text, "AGE-SECRET-KEY-") {
 			r.t.Errorf("a secret is in %s", name)
 		}
 	}

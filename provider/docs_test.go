@@ -127,6 +127,9 @@ var docPages = []struct {
 	{"list_resource_schemas", "list-resources", []string{"list-resource.tfquery.hcl"}},
 }
 
+// notImported is the one resource without an import: the cluster does not know its directory.
+const notImported = "ten_bundle"
+
 // Everything has an example, nothing else has, and everything is described in sentences.
 func TestDocsAreComplete(t *testing.T) {
 	all := schemas(t)
@@ -143,6 +146,9 @@ func TestDocsAreComplete(t *testing.T) {
 		}
 		for name := range names {
 			for _, file := range page.files {
+				if name == notImported && strings.HasPrefix(file, "import") {
+					continue
+				}
 				if _, err := os.Stat(filepath.Join(docExamples, page.dir, name, file)); err != nil {
 					t.Errorf("%s %s has no example: %v", page.dir, name, err)
 				}

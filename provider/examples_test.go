@@ -302,7 +302,7 @@ func tenants(a *applied) {
 	has := func(tenant, key string) {
 		a.t.Helper()
 		until(a.t, tenant+" has its key", func() bool {
-			env := strings.Split(a.get("notes-"+tenant+".localhost", "/env"), "\n")
+			env := strings.Split(a.get(tenant+".notes.localhost", "/env"), "\n")
 			return slices.Contains(env, "API_KEY="+key) && slices.Contains(env, "TENANT="+tenant)
 		})
 	}
@@ -321,7 +321,7 @@ func tenants(a *applied) {
 	has("acme", "second-key-of-acme")
 	has("globex", "first-key-of-globex")
 	a.apply("-var", "tenants={acme={key_version=2}}")
-	if _, err := a.c.Client.Service(a.t.Context(), "notes-globex"); api.CodeOf(err) != api.CodeNotFound {
+	if _, err := a.c.Client.Instance(a.t.Context(), api.Ref{Service: "notes", ID: "globex"}); api.CodeOf(err) != api.CodeNotFound {
 		a.t.Errorf("a tenant that left is there: %v", err)
 	}
 	a.destroy()

@@ -46,6 +46,10 @@ module "plain" {
   source  = "../modules/fleet"
   name    = "plain"
   command = "true"
+
+  source_dir = "../modules/local"
+  rollout    = { lazy = true }
+  jobs       = { report = { command = "true" } }
 }
 output "shop" {
   value = module.shop
@@ -80,6 +84,9 @@ func TestFleetModule(t *testing.T) {
 	s, err := a.c.Client.Service(t.Context(), "shop")
 	if err != nil || s.IdleTimeout.String() != "5m" || s.StorageQuota != 1<<30 {
 		t.Errorf("the service is %+v, %v", s, err)
+	}
+	if s, err = a.c.Client.Service(t.Context(), "plain"); err != nil || s.Bundle == "" || !s.RolloutRules.WithDefaults().Lazy || len(s.Jobs) != 1 {
+		t.Errorf("the service with a bundle is %+v, %v", s, err)
 	}
 	a.Write("main.tf", need+fmt.Sprintf(fleetCall, 3))
 	a.apply()

@@ -1,6 +1,5 @@
-// Package provider is the Terraform provider of tenement. Its own file has the
-// configuration; each resource has a package below it, and what they share is in
-// provider/internal (see DESIGN.md).
+// Package provider is the Terraform provider of tenement. It has the provider's configuration. Each
+// resource has a package below it, and provider/internal has what they share (see DESIGN.md).
 package provider
 
 import (
@@ -15,6 +14,8 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 
 	"github.com/tenement-fleet/tenement/provider/actions"
+	"github.com/tenement-fleet/tenement/provider/backup"
+	"github.com/tenement-fleet/tenement/provider/bundle"
 	"github.com/tenement-fleet/tenement/provider/cluster"
 	"github.com/tenement-fleet/tenement/provider/fleet"
 	"github.com/tenement-fleet/tenement/provider/functions"
@@ -31,10 +32,12 @@ import (
 type Provider struct {
 	// Version is told to Terraform and to servers.
 	Version string
-	// Getenv looks up the variables that stand in for the configuration.
+	// Getenv looks up the variables that replace attributes of the configuration.
 	Getenv func(string) string
 	// ParseFile reads a tenement.toml; without it there is no function tenement_toml.
 	ParseFile functions.ParseFile
+	// ParseSettings reads the settings of instances in a tenement.toml; without it tenement_toml finds none.
+	ParseSettings functions.ParseSettings
 }
 
 var (
@@ -52,12 +55,14 @@ func (p *Provider) Metadata(_ context.Context, _ provider.MetadataRequest, resp 
 // Resources implements provider.Provider.
 func (p *Provider) Resources(context.Context) []func() resource.Resource {
 	return []func() resource.Resource{
+		bundle.New,
 		service.New,
 		instance.New,
 		fleet.New,
 		route.New,
 		node.New,
 		token.New,
+		backup.New,
 	}
 }
 
@@ -88,7 +93,7 @@ func (p *Provider) EphemeralResources(context.Context) []func() ephemeral.Epheme
 func (p *Provider) Functions(context.Context) []func() function.Function {
 	all := []func() function.Function{functions.NewParseRef, functions.NewInstanceURL}
 	if p.ParseFile != nil {
-		all = append(all, functions.NewTenementTOML(p.ParseFile))
+		all = append(all, functions.NewTenementTOMLWith(p.ParseFile, p.ParseSettings))
 	}
 	return all
 }

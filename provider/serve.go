@@ -17,7 +17,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/functions"
 )
 
-// Address is the provider's name in the registry that every fleet is.
+// Address is the provider's name in the registry that every server is.
 const Address = "registry.terraform.io/tenement/ten"
 
 // Terraform starts every provider with this variable and value in its environment.
@@ -26,8 +26,8 @@ const (
 	cookieValue = "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2"
 )
 
-// Started reports whether a program with these arguments and this environment was started
-// to be the provider: by its name, terraform-provider-ten…, or by Terraform.
+// Started reports whether a program with these arguments and this environment is to be the
+// provider: its name is terraform-provider-ten…, or Terraform has started it.
 func Started(args []string, getenv func(string) string) bool {
 	if getenv(cookieName) == cookieValue {
 		return true
@@ -35,9 +35,14 @@ func Started(args []string, getenv func(string) string) bool {
 	return len(args) > 0 && strings.HasPrefix(filepath.Base(args[0]), "terraform-provider-ten")
 }
 
-// Main is the life of a provider's process, which ends with Terraform's: it returns the
-// exit code. Flags are for developers: -debug serves a provider that Terraform attaches to.
+// Main runs the provider until Terraform ends, and returns the exit code. Its flags are for
+// developers: -debug serves a provider that Terraform attaches to.
 func Main(version string, parse functions.ParseFile) int {
+	return Serve(&Provider{Version: version, ParseFile: parse})
+}
+
+// Serve is [Main] for a provider that the program has put together.
+func Serve(p *Provider) int {
 	quiet(os.Getenv, os.Setenv)
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(moreGarbage)
@@ -53,7 +58,7 @@ func Main(version string, parse functions.ParseFile) int {
 	} else {
 		outlast(os.Getppid())
 	}
-	err := tf6server.Serve(Address, func() tfprotov6.ProviderServer { return NewServer(&Provider{Version: version, ParseFile: parse}) }, opts...)
+	err := tf6server.Serve(Address, func() tfprotov6.ProviderServer { return NewServer(p) }, opts...)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "terraform-provider-ten:", err)
 		return 1
@@ -61,9 +66,9 @@ func Main(version string, parse functions.ParseFile) int {
 	return 0
 }
 
-// outlast keeps SIGTERM from ending the provider before Terraform has. A job that is cancelled
-// is often sent it as a group: Terraform ends in order then, and has to hear of what it was
-// having made, or its state has nothing of that.
+// outlast keeps SIGTERM from ending the provider before Terraform ends. Whoever cancels a job often
+// sends SIGTERM to its whole process group. Terraform then ends in order, and needs the answers of
+// the changes that are under way: without them its state lacks these objects.
 func outlast(terraform int) {
 	term := make(chan os.Signal, 1)
 	signal.Notify(term, syscall.SIGTERM)
@@ -76,13 +81,12 @@ func outlast(terraform int) {
 	}()
 }
 
-// moreGarbage is how much more than what is in use a provider lets pile up, in percent. It
-// lives for seconds and makes a lot: a fourth less CPU for some 80 MB.
+// moreGarbage is the provider's GOGC. A provider lives for seconds and makes much garbage: this
+// saves a fourth of its CPU time and costs some 80 MB.
 const moreGarbage = 400
 
-// quiet keeps the framework from telling its every step: it does unless it is told not to,
-// and Terraform reads all of it only to drop it when nobody asked for a log: a fifth of the
-// CPU of a plan.
+// quiet turns off the framework's log unless somebody has asked for a log. By default the framework
+// logs its every step, and Terraform reads that only to drop it: a fifth of the CPU time of a plan.
 func quiet(getenv func(string) string, setenv func(name, value string) error) {
 	steps := []string{"TF_LOG_SDK", "TF_LOG_SDK_PROTO", "TF_LOG_SDK_FRAMEWORK"}
 	for _, name := range append([]string{"TF_LOG", "TF_LOG_PROVIDER"}, steps...) {

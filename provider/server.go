@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/big"
+	"slices"
 	"strings"
 	"sync"
 
@@ -16,7 +17,7 @@ import (
 func NewServer(p *Provider) tfprotov6.ProviderServer {
 	f, ok := providerserver.NewProtocol6(p)().(framework)
 	if !ok {
-		panic("the framework serves no lists or actions") // a newer one that would have to be looked at
+		panic("the framework serves no lists or actions") // another version of the framework
 	}
 	return &server{framework: f, schemas: sync.OnceValues(func() (*tfprotov6.GetProviderSchemaResponse, error) {
 		return f.GetProviderSchema(context.Background(), &tfprotov6.GetProviderSchemaRequest{})
@@ -30,8 +31,8 @@ type framework interface {
 	tfprotov6.ActionServer
 }
 
-// server is the framework's, but for numbers: every one that can be configured is whole, and
-// to the framework another one is a bug of the provider.
+// server is the framework's server with better errors for numbers. All numbers of the provider are
+// whole. The framework calls a fraction a bug of the provider.
 type server struct {
 	framework
 	schemas func() (*tfprotov6.GetProviderSchemaResponse, error)
@@ -72,8 +73,7 @@ func (s *server) ValidateEphemeralResourceConfig(
 	return resp, err
 }
 
-// whole puts errors that people understand in the place of those about numbers that are not
-// whole.
+// whole replaces the framework's errors about fractions.
 func (s *server) whole(
 	found []*tfprotov6.Diagnostic, config *tfprotov6.DynamicValue, of func(*tfprotov6.GetProviderSchemaResponse) *tfprotov6.Schema,
 ) []*tfprotov6.Diagnostic {
@@ -89,13 +89,9 @@ func (s *server) whole(
 		return found
 	}
 	for _, bad := range fractions(value) {
-		var others []*tfprotov6.Diagnostic
-		for _, d := range found {
-			if d.Attribute == nil || !strings.HasPrefix(bad.Attribute.String(), d.Attribute.String()) {
-				others = append(others, d)
-			}
-		}
-		found = append(others, bad)
+		found = append(slices.DeleteFunc(found, func(d *tfprotov6.Diagnostic) bool {
+			return d.Attribute != nil && strings.HasPrefix(bad.Attribute.String(), d.Attribute.String())
+		}), bad)
 	}
 	return found
 }

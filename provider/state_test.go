@@ -51,6 +51,18 @@ func TestGoldenStates(t *testing.T) {
 	}
 }
 
+// The last release's provider has written testdata/released/state.json for the configuration beside it.
+func TestReleasedStatePlansEmpty(t *testing.T) {
+	t.Parallel()
+	c, d := acctest.Here(t, 1, acctest.Config{}), acctest.Workspace(t, t.TempDir())
+	files := treeOf(t, "testdata/released")
+	d.Write("main.tf", c.HCL("%s", files["main.tf"]))
+	d.Run("apply", "-auto-approve")
+	d.Write("terraform.tfstate", files["state.json"])
+	d.Run("plan", "-detailed-exitcode")
+	d.Run("plan", "-detailed-exitcode", "-refresh=false")
+}
+
 // While the provider's configuration is not known, resources are planned without a
 // cluster, and their state stays.
 func TestUnknownConfiguration(t *testing.T) {

@@ -10,10 +10,10 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
 
-// retryHeld is what a client is told when the instance is not available for now.
+// retryHeld is the Retry-After of an instance that is not available for now.
 const retryHeld = 5 * time.Second
 
-// The pauses between looks at a gate that the agent says is open and that is not.
+// The pauses between looks at a gate that is not open although the agent says so.
 const (
 	minPause = time.Millisecond
 	maxPause = 50 * time.Millisecond
@@ -22,7 +22,7 @@ const (
 // acquire claims a backend, waking and waiting as needed. The caller releases the claim.
 func (c *call) acquire() (*route.Target, *route.Backend, error) {
 	failures := 0
-	var target *route.Target // stays while it may still come up: its turn is its turn
+	var target *route.Target // stays the same while it may still come up
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
 		var err error
 		if target == nil || !target.Declared() {
@@ -42,25 +42,25 @@ func (c *call) acquire() (*route.Target, *route.Backend, error) {
 				return target, backend, nil
 			}
 			target.Release(backend, c.p.now())
-			if err := c.settle(backend); err != nil {
+			if err := c.awaitRetired(backend); err != nil {
 				return nil, nil, err
 			}
 			continue
 		}
 		if c.target == nil && failures < maxCrashes && target.State() == route.Down {
-			failures++ // went down just now, or all are: choose tells
+			failures++ // it just went down, or all are down: choose finds out
 			c.avoid, target = target, nil
 			continue
 		}
 		err = c.await(target)
 		switch {
 		case err == nil && target.State() != route.Open:
-			// Closed again already, or not told yet.
+			// The gate has closed again already, or the router does not know yet.
 			if err := c.sleep(pause); err != nil {
 				return nil, nil, err
 			}
 		case err != nil && c.target == nil && failures < maxCrashes && (api.CodeOf(err) == api.CodeFailed || !target.Declared()):
-			failures++ // weighted traffic goes elsewhere; this one is down now, or deleted
+			failures++ // this one is down or deleted now: weighted traffic goes elsewhere
 			c.avoid, target = target, nil
 		case err != nil:
 			return nil, nil, err
@@ -84,7 +84,7 @@ func (c *call) choose() (*route.Target, error) {
 			}
 		}
 	}
-	if !c.target.Declared() { // deleted while this waited; perhaps made anew
+	if !c.target.Declared() { // deleted while the request waited, and perhaps created again
 		target, ok := c.service.Target(c.target.Ref().ID)
 		if !ok {
 			return nil, &failure{status: http.StatusNotFound, text: textNoInstance}
@@ -106,7 +106,11 @@ func (c *call) await(target *route.Target) error {
 		}
 	}
 	c.woken = true
-	err := c.p.wakes.Wait(c.r.Context(), target.Ref(), time.Until(c.holdLimit()))
+	limit := time.Until(c.holdLimit())
+	if target.Here() {
+		limit += target.MigrationTime()
+	}
+	err := c.p.wakes.Wait(c.r.Context(), target.Ref(), limit)
 	switch {
 	case err == nil:
 		return nil
@@ -119,7 +123,7 @@ func (c *call) await(target *route.Target) error {
 	}
 }
 
-// held turns the outcome of a wait into what the client is told.
+// held turns the error of a wait into a failure.
 func held(err error) error {
 	f := &failure{cause: err}
 	switch api.CodeOf(err) {
@@ -146,22 +150,20 @@ func (c *call) holdLimit() time.Time {
 	return c.holdEnd
 }
 
-// settle gives the agent time to notice that a backend is dead, before it is tried again.
-func (c *call) settle(backend *route.Backend) error {
+// awaitRetired gives the agent time to notice that a backend is dead, before it is tried again.
+func (c *call) awaitRetired(backend *route.Backend) error {
 	c.failed = nil
-	timer := time.NewTimer(settleTime)
-	defer timer.Stop()
 	select {
 	case <-backend.Retired():
 		return nil
-	case <-timer.C:
+	case <-time.After(retireTime):
 		return nil
 	case <-c.r.Context().Done():
 		return errClientGone
 	}
 }
 
-// sleep waits a moment of the time left for holding.
+// sleep waits for d, if there is time left for holding.
 func (c *call) sleep(d time.Duration) error {
 	if time.Now().After(c.holdLimit()) {
 		return &failure{
@@ -169,10 +171,8 @@ func (c *call) sleep(d time.Duration) error {
 			cause: fmt.Errorf("instance said to be up, but its gate stayed closed for %s", c.p.allowance),
 		}
 	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 		return nil
 	case <-c.r.Context().Done():
 		return errClientGone

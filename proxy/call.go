@@ -9,18 +9,20 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
 
-// The bounds of trying again.
+// The bounds of retries.
 const (
 	maxDials   = 3 // further connections when none could be made: nothing was sent
 	maxCrashes = 1 // further instances when one turns out to be down
-	// settleTime is how long a failed backend is given to be noticed as dead before the
-	// next attempt goes to it all the same.
-	settleTime = 500 * time.Millisecond
+	// retireTime is how long the next attempt waits for the agent to retire a failed backend,
+	// before it goes to the same one.
+	retireTime = 500 * time.Millisecond
 )
 
 // call is one request on its way to an instance and back.
@@ -28,39 +30,41 @@ type call struct {
 	p       *Proxy
 	w       http.ResponseWriter
 	r       *http.Request
-	route   *route.Route   // that is stored; nil when the host says it
-	service *route.Service // nil while a route has not chosen
-	spec    *api.Service   // likewise
+	route   *route.Route   // stored; nil if the host names the service
+	service *route.Service // nil until a stored route has chosen
+	spec    *api.Service   // of service
 	metrics *serviceMetrics
-	id      string // of the request, for people
+	id      string // X-Request-Id
 	began   time.Time
 
 	target *route.Target // the one instance that the host names; nil for weighted traffic
 
-	peer   bool // another node passes it on to us
-	passOn bool // the present attempt passes it on to another node
-	// passedTo is the instance there.
-	passedTo api.Ref
+	claimed *route.Target // of the present attempt
+	backend *route.Backend
+
+	peer     bool    // another node passed the request on to this one
+	passOn   bool    // the present attempt passes it on to another node
+	passedTo api.Ref // the instance there
 
 	upgrade    bool // asks for WebSocket
-	grpc       bool // the backend is spoken to in HTTP/2
+	grpc       bool // goes to the backend over HTTP/2
 	hasBody    bool
-	expects    bool // the client sends its body when told to
+	expects    bool // the client waits for 100 Continue before it sends the body
 	replayable bool // may be sent twice
-	repeated   bool // has been, or is to be
+	repeated   bool // was sent twice, or is about to be
 
 	holdEnd time.Time // when holding ends; zero until first held
 	woken   bool
-	failed  *route.Backend // what the last attempt failed on
-	moved   *atomic.Uint64 // counts pieces of bodies, of the present attempt's backend
-	avoid   *route.Target  // whom it belonged to
+	failed  *route.Backend // the last attempt failed on it
+	avoid   *route.Target  // the instance of failed
+	moved   *atomic.Uint64 // counts pieces of bodies for the present backend
 	status  int            // of the response, once its head is written
-	sent    bool           // part of the body was taken from the client: never send again
-	cut     *bool          // reading from the client was broken off by us; whether it was gone by then
+	sent    bool           // part of the body was read from the client: never send again
+	cut     *bool          // set once this proxy stopped reading from the client: whether the client was gone then
 }
 
-// forward forwards a request that belongs to a service; one from a peer goes no further
-// than to an instance of this node.
+// forward forwards a request that belongs to a service. A request from a peer only goes to an
+// instance of this node.
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m route.Match, peer bool) {
 	c := call{
 		p: p, w: w, r: r, route: m.Route, service: m.Service, target: m.Target, peer: peer,
@@ -74,7 +78,7 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m route.Match, p
 	}
 	if m.Service != nil {
 		if c.spec = m.Service.Spec(); c.spec == nil { // deleted since it was matched
-			p.refuse(w, r, &failure{status: http.StatusNotFound, text: textUnknownHost})
+			p.fail(w, r, &failure{status: http.StatusNotFound, text: textUnknownHost})
 			return
 		}
 	}
@@ -94,7 +98,7 @@ func (c *call) classify() {
 	c.hasBody = r.ContentLength != 0 && r.Body != nil && r.Body != http.NoBody
 	c.upgrade = wantsWebSocket(r)
 	c.grpc = isGRPC(r.Header)
-	c.expects = c.hasBody && hasToken(r.Header.Get("Expect"), "100-continue")
+	c.expects = c.hasBody && httpguts.HeaderValuesContainsToken(r.Header["Expect"], "100-continue")
 	if c.peer {
 		c.expects = c.expects && r.Header.Get(headerExpects) != ""
 	}
@@ -104,14 +108,16 @@ func (c *call) classify() {
 	}
 }
 
-// wantsWebSocket reports whether a request asks to go on as WebSocket. A server may ignore
-// whatever else Upgrade offers, and serve on in HTTP/1.1; in HTTP/1.0 it must (RFC 9110, 7.8).
+// wantsWebSocket reports whether a request asks to switch to WebSocket. A server may ignore any other
+// protocol that Upgrade offers and go on in HTTP/1.1; in HTTP/1.0 it must (RFC 9110, 7.8).
 func wantsWebSocket(r *http.Request) bool {
 	offered := r.Header["Upgrade"]
-	return len(offered) > 0 && r.ProtoAtLeast(1, 1) && anyHasToken(offered, "websocket") && anyHasToken(r.Header["Connection"], "upgrade")
+	return len(offered) > 0 && r.ProtoAtLeast(1, 1) && httpguts.HeaderValuesContainsToken(offered, "websocket") &&
+		httpguts.HeaderValuesContainsToken(r.Header["Connection"], "upgrade")
 }
 
-// prepare refuses what can't be forwarded and creates the instance when that is asked for.
+// prepare refuses requests that can't be forwarded, and creates a missing instance if its service
+// wants that.
 func (c *call) prepare(m route.Match) error {
 	switch {
 	case c.upgrade && (c.hasBody || c.r.Method != http.MethodGet):
@@ -157,6 +163,9 @@ func (c *call) run() error {
 			return err
 		}
 		err = c.attempt(target, backend)
+		if err != nil && c.unanswered(err) {
+			backend.Count(true)
+		}
 		switch {
 		case err == nil, c.status != 0, c.sent, c.gone():
 			return err
@@ -174,8 +183,17 @@ func (c *call) run() error {
 	}
 }
 
-// mayRepeat reports whether a request that got no answer is sent once more. It is not sent a
-// third time: it may be what its program crashes of.
+// unanswered reports whether an attempt failed because the program gave no answer.
+func (c *call) unanswered(err error) bool {
+	if c.status != 0 || c.gone() || errors.Is(err, errClientGone) || errors.Is(err, upstream.ErrNotSent) {
+		return false
+	}
+	status := failureOf(err).status
+	return status == http.StatusBadGateway || status == http.StatusGatewayTimeout
+}
+
+// mayRepeat reports whether a request that got no answer is sent once more. It is not sent a third
+// time, because the request itself may crash the program.
 func (c *call) mayRepeat(err error) bool {
 	if !errors.Is(err, upstream.ErrNoResponse) || !c.replayable || c.repeated {
 		return false
@@ -188,7 +206,7 @@ func (c *call) mayRepeat(err error) bool {
 func (c *call) attempt(target *route.Target, backend *route.Backend) error {
 	defer func() { target.Release(backend, c.p.now()) }()
 	pool := backend.Attached(c.p.openPool).(*upstream.Pool)
-	c.moved = &backend.Moved
+	c.claimed, c.backend, c.moved = target, backend, &backend.Moved
 	var deadline time.Time
 	if c.passOn = backend.Peer != nil; c.passOn {
 		deadline, c.passedTo = c.peerDeadline(), target.Ref()
@@ -207,15 +225,15 @@ func (c *call) attempt(target *route.Target, backend *route.Backend) error {
 	if !pooled || c.sent || c.gone() || !errors.Is(err, upstream.ErrNotSent) && !c.mayRepeat(err) {
 		return err
 	}
-	// The backend had closed the pooled connection. That is no failure of anybody: the
-	// request goes over a new one.
+	// The backend had closed the pooled connection. That is normal: the request goes over a new
+	// one.
 	if conn, err = pool.Dial(c.r.Context(), deadline); err != nil {
 		return err
 	}
 	return c.exchange(conn, deadline)
 }
 
-// finish counts the request and answers it if nobody did yet.
+// finish counts the request, and answers it if it has no answer yet.
 func (c *call) finish(err error) {
 	if err == nil {
 		c.metrics.count(c.status)
@@ -223,13 +241,13 @@ func (c *call) finish(err error) {
 	}
 	if errors.Is(err, errClientGone) || c.gone() {
 		c.metrics.count(statusClientGone)
-		// Nobody reads an answer; an aborted handler spares net/http from making one up.
+		// Nobody reads an answer. Aborting the handler keeps net/http from writing one.
 		panic(http.ErrAbortHandler)
 	}
-	f := c.judge(err)
+	f := failureOf(err)
 	c.log(f)
 	if c.status != 0 {
-		// Half an answer is out. Breaking off is the only way to say that it is not whole.
+		// Half of the answer is sent. Only breaking off tells the client that it is not whole.
 		c.metrics.count(c.status)
 		panic(http.ErrAbortHandler)
 	}
@@ -238,11 +256,11 @@ func (c *call) finish(err error) {
 		c.w.Header().Set(headerMoved, "1")
 	}
 	dismissBody(c.w, c.r)
-	writePage(c.w, c.r, f, c.id)
+	writePage(c.w, c.r, f, c.id, c.p.advice(c.r, f, c.peer))
 }
 
-// gone reports whether the client has left. net/http takes a read that we broke off for
-// a client that left, and cancels the request's context.
+// gone reports whether the client has left. When this proxy stops reading from the client, net/http
+// takes that for a client that left and cancels the request's context; then cut knows.
 func (c *call) gone() bool {
 	if c.cut != nil {
 		return *c.cut
@@ -250,15 +268,15 @@ func (c *call) gone() bool {
 	return c.r.Context().Err() != nil
 }
 
-// judge turns any error into a failure.
-func (c *call) judge(err error) *failure {
+// failureOf turns any error into a failure.
+func failureOf(err error) *failure {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return f
 	}
 	if isTimeout(err) {
 		return &failure{status: http.StatusGatewayTimeout, text: textTimeout, cause: err}
 	}
-	if api.IsShortage(err) { // nothing that the program has done
+	if api.IsShortage(err) { // not the program's fault
 		return &failure{status: http.StatusServiceUnavailable, text: textUnavailable, retryAfter: retryHeld, cause: err}
 	}
 	return &failure{status: http.StatusBadGateway, text: textBadGateway, cause: err}
@@ -269,7 +287,7 @@ func isTimeout(err error) bool {
 	return ok && t.Timeout()
 }
 
-// maxMethod is how much of a method is logged: clients may make up ones of 32 KB.
+// maxMethod is how many bytes of a method are logged: a client may send one of 32 KB.
 const maxMethod = 16
 
 // log tells the operator why a request failed; the client is not told.
@@ -297,12 +315,12 @@ func (c *call) log(f *failure) {
 		slog.String("method", c.r.Method[:min(len(c.r.Method), maxMethod)]), slog.String("request_id", c.id), slog.String("reason", f.Error()))
 }
 
-// drainTime is how long the rest of a body nobody wants is still read, so that the
-// client gets to see the answer before the connection closes.
+// drainTime is how long the rest of an unwanted body is still read, so that the client sees the
+// answer before the connection closes.
 const drainTime = time.Second
 
-// dismissBody prepares for answering without having read the request's body, which may never
-// come: the connection ends with the answer, soon.
+// dismissBody prepares an answer before the request's body was read, which may never come. The
+// connection ends soon after the answer.
 func dismissBody(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength == 0 || r.ProtoMajor != 1 {
 		return

@@ -11,15 +11,16 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Whoever invents host names of a service with spawn_on_request makes instances, which take the
-// places of real ones. So many are made for requests a minute, of one address and of all.
+// A client that invents host names of a service with spawn_on_request creates instances, which take
+// the places of real ones. These bound how many instances requests create a minute, for one address
+// and for all.
 const (
 	createsOfAddress = 10
 	createsOfAll     = 60
 	createsWithin    = time.Minute
 )
 
-// creations remembers which instances were made for whom within the last minute.
+// creations remembers the instances that requests created within the last minute, and from where.
 type creations struct {
 	mu     sync.Mutex
 	recent []creation // oldest first, at most createsOfAll
@@ -31,8 +32,8 @@ type creation struct {
 	at      time.Time
 }
 
-// claim counts an instance that is to be made for somebody at an address, and returns how long
-// to wait if that is one too many. One that is being made already is not counted again.
+// claim counts an instance that is to be created for a client at an address. If that is one too many
+// it returns how long to wait instead. An instance that is being created already is not counted again.
 func (c *creations) claim(ref api.Ref, address netip.Prefix, now time.Time) (wait time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -62,7 +63,7 @@ func (c *creations) claim(ref api.Ref, address netip.Prefix, now time.Time) (wai
 	return 0
 }
 
-// mayCreate returns why no instance is made for a request, or nil.
+// mayCreate returns why no instance is created for a request, or nil.
 func (c *call) mayCreate(ref api.Ref) error {
 	address := c.p.visitor(c.r)
 	wait := c.p.created.claim(ref, address, c.p.now())
@@ -76,8 +77,8 @@ func (c *call) mayCreate(ref api.Ref) error {
 	}
 }
 
-// visitor returns where a request came from, as far as trusted proxies tell. An IPv6 client
-// counts by its /64, the least that one client is given.
+// visitor returns the client's address, as far as trusted proxies tell it. An IPv6 client counts by its
+// /64, the smallest network that a client is given.
 func (p *Proxy) visitor(r *http.Request) netip.Prefix {
 	hop := peerAddr(r.RemoteAddr)
 	said := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")
@@ -89,13 +90,13 @@ func (p *Proxy) visitor(r *http.Request) netip.Prefix {
 	}
 	ip, err := netip.ParseAddr(hop)
 	if err != nil {
-		return netip.Prefix{} // a unix socket: all who come through it are one
+		return netip.Prefix{} // a unix socket: all its clients count as one
 	}
 	ip = ip.Unmap().WithZone("")
 	bits := ip.BitLen()
 	if ip.Is6() {
 		bits = 64
 	}
-	prefix, _ := ip.Prefix(bits) // they are enough
+	prefix, _ := ip.Prefix(bits) // bits is never too many
 	return prefix
 }

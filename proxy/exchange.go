@@ -22,12 +22,12 @@ func (c *call) exchange(conn *upstream.Conn, deadline time.Time) (err error) {
 	defer func() {
 		sent := true
 		if up != nil {
-			if isTimeout(err) && up.starved() {
+			if isTimeout(err) && up.waitsForClient() {
 				err = errSlowClient
 			}
 			var cause error
 			if sent, cause = up.finish(); cause != nil && c.status == 0 {
-				err = cause // the body broke first, and that broke the rest
+				err = cause // the body failed first, and that ended the exchange
 			}
 			c.sent = c.sent || up.begun
 		}
@@ -58,16 +58,16 @@ func (c *call) exchange(conn *upstream.Conn, deadline time.Time) (err error) {
 		return c.tunnel(conn, resp)
 	}
 	if up != nil {
-		up.answered()
+		up.responseBegun()
 	}
 	if conn.Blocks() || up != nil {
-		conn.SetDeadline(time.Time{}) // the first byte is here; from now on it takes what it takes
+		conn.SetDeadline(time.Time{}) // the first byte is here: the rest may take any time
 	}
 	return c.respond(conn, resp, up)
 }
 
-// readResponse reads up to the final response, passing on what comes before it: as many
-// informational ones as the program sends in its time (RFC 9110, 15.2).
+// readResponse returns the final response. It passes on the informational ones before it, of which
+// there may be any number (RFC 9110, 15.2).
 func (c *call) readResponse(conn *upstream.Conn, up *upload) (*upstream.Response, error) {
 	for {
 		resp, err := conn.ReadResponse(c.r.Method)
@@ -93,7 +93,7 @@ func (c *call) readResponse(conn *upstream.Conn, up *upload) (*upstream.Response
 	}
 }
 
-// inform passes an informational response on to a client that knows of such.
+// inform passes an informational response on, unless the client speaks HTTP/1.0.
 func (c *call) inform(resp *upstream.Response) {
 	if !c.r.ProtoAtLeast(1, 1) {
 		return
@@ -111,20 +111,20 @@ func (c *call) inform(resp *upstream.Response) {
 func (c *call) respond(conn *upstream.Conn, resp *upstream.Response, up *upload) error {
 	h := c.w.Header()
 	resp.AddTo(h)
-	delete(h, headerMoved) // a program does not say that
+	delete(h, headerMoved) // a program must not set it
 	if _, ok := h["Content-Type"]; !ok {
-		h["Content-Type"] = nil // or net/http would guess one
+		h["Content-Type"] = nil // otherwise net/http would guess one
 	}
 	if len(resp.Trailers) > 0 {
 		h["Trailer"] = []string{strings.Join(resp.Trailers, ", ")}
 	}
 	if up != nil && !up.consumed() && c.r.ProtoMajor == 1 {
-		h.Set("Connection", "close") // what is left of the body must not be taken for a request
+		h.Set("Connection", "close") // the rest of the body must not be taken for a request
 	}
 	if resp.Status == http.StatusUpgradeRequired && c.r.ProtoMajor == 1 && resp.Upgrade != "" {
 		c.requireUpgrade(resp.Upgrade)
 	}
-	c.answer(resp.Status)
+	c.writeHead(resp.Status)
 	if resp.Length < 0 && conn.Blocks() {
 		c.flush() // a stream: the client learns that it has begun
 	}
@@ -148,26 +148,36 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response, up *upload)
 	return nil
 }
 
-// requireUpgrade says to which protocols the client has to change: of all fields that concern
-// one connection, the one without which a 426 is of no use (RFC 9110, 15.5.22 and 7.8).
+// requireUpgrade names the protocols to which the client has to change. Upgrade is hop-by-hop, but a
+// 426 is of no use without it (RFC 9110, 15.5.22 and 7.8).
 func (c *call) requireUpgrade(protocols string) {
 	h := c.w.Header()
 	h.Set("Upgrade", protocols)
 	if c.r.Close {
-		h.Set("Connection", "close") // or net/http would write that alone
+		h.Set("Connection", "close") // otherwise net/http would write only that
 	}
 	h.Add("Connection", "Upgrade")
 }
 
-// answer writes the response's head.
-func (c *call) answer(status int) {
-	c.status = status
-	c.metrics.answered(c.p.now().Sub(c.began), c.woken)
+// writeHead writes the response's head.
+func (c *call) writeHead(status int) {
+	c.answered(status)
 	c.w.WriteHeader(status)
 }
 
-// write sends a piece of the response's body. That ends in an error when the client takes
-// nothing for too long, see package front: it would keep the instance awake for ever.
+// answered counts the beginning of a backend's response.
+func (c *call) answered(status int) {
+	c.status = status
+	took := c.p.now().Sub(c.began)
+	c.metrics.observe(took, c.woken)
+	if !c.passOn {
+		c.claimed.CountServed(took)
+		c.backend.Count(status >= http.StatusInternalServerError)
+	}
+}
+
+// write sends a piece of the response's body. It fails if the client takes nothing for too long, see
+// package front. Otherwise such a client would keep the instance awake for ever.
 func (c *call) write(piece []byte) error {
 	if _, err := c.w.Write(piece); err != nil {
 		return fmt.Errorf("%w: %w", errClientGone, err)
@@ -175,13 +185,13 @@ func (c *call) write(piece []byte) error {
 	return nil
 }
 
-// addTrailer passes on the fields that came after the body.
+// addTrailer passes on the trailer fields.
 func (c *call) addTrailer(resp *upstream.Response) {
 	if !resp.HasTrailer() {
 		return
 	}
 	if len(resp.Trailers) == 0 {
-		c.flush() // unannounced: only a response in chunks, or in frames, can still take them
+		c.flush() // makes net/http send chunks: without them unannounced trailers would be lost
 	}
 	resp.AddTrailerTo(c.w.Header(), http.TrailerPrefix)
 }
@@ -191,5 +201,5 @@ func (c *call) flush() {
 		f.Flush()
 		return
 	}
-	_ = http.NewResponseController(c.w).Flush() // what can't be flushed is sent when it is
+	_ = http.NewResponseController(c.w).Flush() // a writer that can't flush sends later
 }

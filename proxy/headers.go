@@ -11,12 +11,14 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/net/http/httpguts"
+
+	"github.com/tenement-fleet/tenement/internal/localhost"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
 
-// spoofable is the fields by which a client could pretend to be a proxy in front of
-// this one: who it is, which host or path it asked for. They never reach a program but
-// from here.
+// spoofable are the fields by which a client could pose as a proxy in front of this one, and lie about
+// its address, or the host or path that was asked for. They never reach a program.
 var spoofable = map[string]bool{
 	"Forwarded": true, "X-Forwarded": true, "Forwarded-For": true, "X-Real-Ip": true, "X-Client-Ip": true,
 	"Client-Ip": true, "True-Client-Ip": true, "Cf-Connecting-Ip": true, "Fastly-Client-Ip": true,
@@ -25,8 +27,8 @@ var spoofable = map[string]bool{
 	"X-Host": true, "X-Scheme": true, "X-Url-Scheme": true, "Proxy": true,
 }
 
-// ours reports whether a field, by its canonical name, is set by this proxy alone or
-// concerns one connection only.
+// ours reports whether only this proxy may set a field, by its canonical name, or whether the field is
+// hop-by-hop.
 func ours(key string) bool {
 	switch key {
 	case "Host", "Content-Length", "Expect", "X-Request-Id":
@@ -35,8 +37,8 @@ func ours(key string) bool {
 	return strings.HasPrefix(key, "X-Forwarded-") || strings.HasPrefix(key, "Tenement-") || spoofable[key] || upstream.HopByHop(key)
 }
 
-// passes reports whether a request's field goes on to the program. A name with '_' is
-// judged as if it had '-': CGI and WSGI programs can't tell the two apart.
+// passes reports whether a request's field goes on to the program. '_' in a name counts as '-', because
+// CGI and WSGI programs can't tell the two apart.
 func passes(key string) bool {
 	if strings.IndexByte(key, '_') >= 0 {
 		key = http.CanonicalHeaderKey(strings.ReplaceAll(key, "_", "-"))
@@ -63,10 +65,10 @@ func nominatedBy(connection []string) (keys []string) {
 	return keys
 }
 
-// provenance is what the program is told about where a request came from.
+// provenance is what the program is told about the origin of a request.
 type provenance struct {
 	forwardedFor string // X-Forwarded-For
-	forwarded    string // Forwarded, RFC 7239; "" when the other three say it all
+	forwarded    string // Forwarded, RFC 7239; "" if it follows from the other three
 	proto, host  string
 }
 
@@ -78,7 +80,7 @@ func (t provenance) elements() string {
 	return t.element(t.forwardedFor)
 }
 
-// element returns what Forwarded says about a client at an address.
+// element returns the element of Forwarded for a client at an address.
 func (t provenance) element(addr string) string {
 	if strings.IndexByte(addr, ':') >= 0 {
 		addr = `"[` + addr + `]"`
@@ -86,8 +88,8 @@ func (t provenance) element(addr string) string {
 	return "for=" + addr + `;host="` + quoted(t.host) + `";proto=` + t.proto
 }
 
-// eachTrace calls yield with the fields that say where the request came from. Another
-// node gets those that it can't tell from the others: each costs it as much as any field.
+// eachTrace calls yield with the fields about the origin of the request. Another node gets only those
+// that it can't derive, because each field costs time.
 func (c *call) eachTrace(yield func(key, value string)) {
 	t := c.trace()
 	yield("X-Forwarded-For", t.forwardedFor)
@@ -100,9 +102,12 @@ func (c *call) eachTrace(yield func(key, value string)) {
 	if !c.passOn || t.forwarded != "" {
 		yield("Forwarded", t.elements())
 	}
+	if c.passOn && localhost.Request(c.r) {
+		yield(headerLocal, "1")
+	}
 }
 
-// trace finds out where the request came from. The node that passed it on has done that.
+// trace returns the origin of the request. For a request from a peer, that node has found it out.
 func (c *call) trace() provenance {
 	if !c.peer {
 		return c.p.trace(c.r)
@@ -114,8 +119,7 @@ func (c *call) trace() provenance {
 	}
 }
 
-// trace finds out where a request came from. What a trusted proxy says about the hops
-// before it is kept; from anybody else it is a claim.
+// trace returns the origin of a request. It believes only trusted proxies about the hops before them.
 func (p *Proxy) trace(r *http.Request) provenance {
 	addr := peerAddr(r.RemoteAddr)
 	t := provenance{forwardedFor: addr, proto: "http", host: r.Host}
@@ -172,7 +176,7 @@ func (p *Proxy) isTrusted(addr string) bool {
 	return slices.ContainsFunc(p.trusted, func(net netip.Prefix) bool { return net.Contains(ip) })
 }
 
-// maxRequestID is the longest X-Request-Id that is taken over from a client.
+// maxRequestID is the longest X-Request-Id that is accepted from a client.
 const maxRequestID = 128
 
 // requestID returns the client's X-Request-Id if it is sane, else a new one.
@@ -200,7 +204,7 @@ func saneID(s string) bool {
 	return s != "" && len(s) <= maxRequestID
 }
 
-// appendHead appends the head of a request as an HTTP/1.1 backend gets it.
+// appendHead appends the head of the request for an HTTP/1.1 backend.
 func (c *call) appendHead(b []byte) []byte {
 	r := c.r
 	b = append(b, r.Method...)
@@ -222,8 +226,7 @@ func (c *call) appendHead(b []byte) []byte {
 	return append(b, "\r\n"...)
 }
 
-// appendFraming appends the fields that say how the body comes and what the
-// connection is for.
+// appendFraming appends the fields about the body's framing and about the connection.
 func (c *call) appendFraming(b []byte) []byte {
 	r := c.r
 	switch {
@@ -247,7 +250,7 @@ func (c *call) appendFraming(b []byte) []byte {
 	if c.expects && c.passOn {
 		b = append(b, headerExpects+": 1\r\n"...)
 	}
-	if anyHasToken(r.Header["Te"], "trailers") {
+	if httpguts.HeaderValuesContainsToken(r.Header["Te"], "trailers") {
 		b = append(b, "Connection: TE\r\nTe: trailers\r\n"...) // never one without the other: RFC 9110, 10.1.4
 	}
 	return b
@@ -272,20 +275,4 @@ func requestTarget(r *http.Request) string {
 		return r.RequestURI
 	}
 	return r.URL.RequestURI()
-}
-
-// anyHasToken reports whether one of the values of a field holds a token.
-func anyHasToken(values []string, token string) bool {
-	return slices.ContainsFunc(values, func(list string) bool { return hasToken(list, token) })
-}
-
-// hasToken reports whether a comma-separated list holds a token, parameters aside.
-func hasToken(list, token string) bool {
-	for part := range strings.SplitSeq(list, ",") {
-		name, _, _ := strings.Cut(part, ";")
-		if strings.EqualFold(strings.TrimSpace(name), token) {
-			return true
-		}
-	}
-	return false
 }

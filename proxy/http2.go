@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
 
@@ -55,11 +57,11 @@ func (c *call) http2Request(ctx context.Context, wait *firstByte) *http.Request 
 	}
 	c.eachTrace(func(key, value string) { h[key] = []string{value} })
 	h["X-Request-Id"] = []string{c.id}
-	if anyHasToken(r.Header["Te"], "trailers") {
+	if httpguts.HeaderValuesContainsToken(r.Header["Te"], "trailers") {
 		h["Te"] = []string{"trailers"}
 	}
 	if _, ok := h["User-Agent"]; !ok {
-		h["User-Agent"] = nil // or net/http would add its own
+		h["User-Agent"] = nil // otherwise net/http would add its own
 	}
 	out := &http.Request{
 		Method: r.Method, Host: r.Host, Header: h, ContentLength: r.ContentLength, Trailer: r.Trailer,
@@ -82,11 +84,11 @@ func (c *call) respondHTTP2(res *http.Response) error {
 			h[key] = append(h[key], values...)
 		}
 	}
-	delete(h, headerMoved) // a program does not say that
+	delete(h, headerMoved) // a program must not set it
 	if _, ok := h["Content-Type"]; !ok {
-		h["Content-Type"] = nil // or net/http would guess one
+		h["Content-Type"] = nil // otherwise net/http would guess one
 	}
-	c.answer(res.StatusCode)
+	c.writeHead(res.StatusCode)
 	if res.Body != http.NoBody && res.ContentLength < 0 {
 		c.flush()
 	}
@@ -118,12 +120,12 @@ func (c *call) respondHTTP2(res *http.Response) error {
 	return nil
 }
 
-// firstByte cancels an exchange that has no response in time.
+// firstByte cancels an exchange whose response does not begin in time.
 type firstByte struct {
 	timeout time.Duration
 	timer   *time.Timer
 	over    atomic.Bool
-	body    atomic.Bool // some of the request's was sent
+	body    atomic.Bool // part of the request's body was sent
 }
 
 func newFirstByte(timeout time.Duration, cancel context.CancelCauseFunc) *firstByte {
@@ -136,7 +138,7 @@ func newFirstByte(timeout time.Duration, cancel context.CancelCauseFunc) *firstB
 	return f
 }
 
-// extend gives the time anew, because the request is still being sent.
+// extend starts the time again, because the request is still being sent.
 func (f *firstByte) extend() {
 	if !f.over.Load() {
 		f.timer.Reset(f.timeout)

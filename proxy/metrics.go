@@ -15,12 +15,12 @@ var classes = [...]string{"aborted", "1xx", "2xx", "3xx", "4xx", "5xx"}
 // noService is the label of requests whose host names no service.
 const noService = ""
 
-// peerService is the label of requests that another node has passed on: that node
-// counts them under their service. No service can have the name.
+// peerService is the label of requests from peers, which count them under their service. No service
+// can have this name.
 const peerService = "(from peers)"
 
-// metrics are the proxy's. The service label has one value for each known service:
-// what a client makes up never becomes a label, and a deleted service's go with it.
+// metrics are the proxy's metrics. The service label has one value for each known service. Names that
+// a client makes up never become labels, and the series of a deleted service are deleted.
 type metrics struct {
 	requests  *prometheus.CounterVec   // service, code
 	firstByte *prometheus.HistogramVec // service
@@ -71,7 +71,7 @@ func newMetrics(reg prometheus.Registerer, waiting func() float64) (*metrics, er
 	return m, nil
 }
 
-// serviceMetrics are one service's, looked up once: the request path only adds.
+// serviceMetrics are the series of one service. They are looked up once, so that requests only add.
 type serviceMetrics struct {
 	m         *metrics
 	service   string
@@ -92,7 +92,7 @@ func (m *metrics) of(service string) *serviceMetrics {
 	return s
 }
 
-// open is the constructor that a route.Service hangs its metrics on.
+// open makes the metrics that are attached to a route.Service.
 func (m *metrics) open(service string) io.Closer { return m.of(service) }
 
 // Close forgets the service's series.
@@ -113,8 +113,8 @@ func (s *serviceMetrics) count(status int) {
 	s.requests[class].Inc()
 }
 
-// answered observes the first byte of a response.
-func (s *serviceMetrics) answered(d time.Duration, woken bool) {
+// observe notes the time to the first byte of a response.
+func (s *serviceMetrics) observe(d time.Duration, woken bool) {
 	s.firstByte.Observe(d.Seconds())
 	if woken {
 		s.m.wakes.Observe(d.Seconds())

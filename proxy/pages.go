@@ -13,10 +13,10 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// failure is a request that ends with a page of ours instead of a program's answer.
+// failure ends a request with an error page instead of a program's answer.
 type failure struct {
 	status int
-	// text is what the client reads: what the status means here, and nothing of the inside.
+	// text is for the client. It tells nothing of the cluster's inside.
 	text       string
 	retryAfter time.Duration
 	cause      error // for the log
@@ -33,10 +33,10 @@ func (f *failure) Error() string {
 // Unwrap returns the cause.
 func (f *failure) Unwrap() error { return f.cause }
 
-// errClientGone ends a request whose client does not wait for the answer any more.
+// errClientGone ends a request whose client has left.
 var errClientGone = errors.New("client went away")
 
-// The statuses that no response has; they stand for what happened instead, in metrics.
+// statusClientGone stands, in metrics, for a request without a response because its client left.
 const statusClientGone = 499
 
 const (
@@ -60,9 +60,13 @@ const (
 	textNoServer    = "No server answers for this address at the moment."
 )
 
-// writePage answers with an error page: a small HTML page for a browser, a gRPC status
-// for a gRPC client, a problem document for who wants JSON, plain text for everybody else.
-func writePage(w http.ResponseWriter, r *http.Request, f *failure, id string) {
+// writePage answers with an error page: HTML for a browser, a gRPC status for a gRPC client, a problem
+// document for clients that accept JSON, plain text for all others. The pages for people have the advice.
+func writePage(w http.ResponseWriter, r *http.Request, f *failure, id, advice string) {
+	text := f.text
+	if advice != "" {
+		text += "\n" + advice
+	}
 	h := w.Header()
 	h.Set("X-Request-Id", id)
 	h.Set("Cache-Control", "no-store")
@@ -83,7 +87,7 @@ func writePage(w http.ResponseWriter, r *http.Request, f *failure, id string) {
 		h.Set("Content-Type", "text/html; charset=utf-8")
 		h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
 		w.WriteHeader(f.status)
-		_, _ = fmt.Fprintf(w, pageHTML, f.status, http.StatusText(f.status), html.EscapeString(f.text), html.EscapeString(id)) //nolint:gosec // escaped; the client may be gone
+		_, _ = fmt.Fprintf(w, pageHTML, f.status, http.StatusText(f.status), html.EscapeString(text), html.EscapeString(id)) //nolint:gosec // escaped; the client may be gone
 	case accepts(r.Header, "application/json"), accepts(r.Header, api.ProblemType):
 		h.Set("Content-Type", api.ProblemType)
 		w.WriteHeader(f.status)
@@ -91,7 +95,7 @@ func writePage(w http.ResponseWriter, r *http.Request, f *failure, id string) {
 	default:
 		h.Set("Content-Type", "text/plain; charset=utf-8")
 		w.WriteHeader(f.status)
-		_, _ = fmt.Fprintf(w, "%d %s\n%s\nRequest: %s\n", f.status, http.StatusText(f.status), f.text, id) //nolint:gosec // plain text, never sniffed; likewise
+		_, _ = fmt.Fprintf(w, "%d %s\n%s\nRequest: %s\n", f.status, http.StatusText(f.status), text, id) //nolint:gosec // plain text, never sniffed; likewise
 	}
 }
 

@@ -13,34 +13,34 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
 
-// What nodes tell each other about a request that one passes on to another. Nobody else
-// is believed: from clients these fields never come through.
+// The fields by which nodes tell each other about a request that one passes on to another. Those of
+// clients are dropped.
 const (
 	// HeaderInstance names the instance that a request between nodes is for.
 	HeaderInstance = "Tenement-Instance"
-	// headerExpects says that it was the client who asked for 100 Continue: every body
-	// waits for that between nodes, so that what was refused can still go elsewhere.
+	// headerExpects says that the client itself asked for 100 Continue. Between nodes every body
+	// waits for that, so that a refused request can still go elsewhere.
 	headerExpects = "Tenement-Expects"
 	// headerMoved, on a 421, says that the instance is not on the node that was asked.
 	headerMoved = "Tenement-Moved"
 )
 
-// peerDial bounds a connection to another node: one that takes longer is as good as down.
+// peerDial bounds making a connection to another node. A slower node counts as down.
 const peerDial = 2 * time.Second
 
 // movedPause is how long the routing tables of two nodes are given to agree.
 const movedPause = 20 * time.Millisecond
 
-// errMoved is the answer of a node that does not have the instance (any more).
+// errMoved means that the other node does not have the instance, or not any more.
 var errMoved = fmt.Errorf("%w: the instance is on another node", upstream.ErrNotSent)
 
-// errMovedOn ends a request from a peer whose instance has left this node meanwhile.
+// errMovedOn ends a request from a peer whose instance is not on this node, or not any more.
 var errMovedOn = &failure{status: http.StatusMisdirectedRequest, text: textUnavailable}
 
 // Peers reaches the other nodes.
 type Peers interface {
-	// Dial connects to a node's peer port, for HTTP/2 or for HTTP/1.1, and returns once
-	// either side knows who the other one is.
+	// Dial connects to a node's peer port, for HTTP/2 or for HTTP/1.1. It returns once both sides
+	// have proven who they are.
 	Dial(ctx context.Context, node string, http2 bool) (net.Conn, error)
 }
 
@@ -57,20 +57,27 @@ func (p *Proxy) poolConfig(ep api.Endpoint) upstream.Config {
 	return cfg
 }
 
-// NotHere answers a request that another node passes on for an instance that is not on
-// this node, or not yet: the other one looks again where it is.
+// NotHere answers a request from another node whose instance is not on this node, or not yet. The
+// other node then looks again where the instance is.
 func NotHere(w http.ResponseWriter) {
 	w.Header().Set(headerMoved, "1")
 	w.WriteHeader(http.StatusMisdirectedRequest)
 }
 
-// ServePeer serves a request that another node passes on: its client came there, and
-// what that node says of it is true. The instance is here, or the answer is 421; such a
-// request never goes to a third node.
+// RefusePeerWakes makes ServePeer refuse the requests that need a wake, before a hand-over. The
+// other node repeats them until the successor answers.
+func (p *Proxy) RefusePeerWakes() { p.noPeerWakes.Store(true) }
+
+// ServePeer serves a request that another node passes on. It believes what that node says about the
+// client. If the instance is not here the answer is 421: such a request never goes to a third node.
 func (p *Proxy) ServePeer(w http.ResponseWriter, r *http.Request) {
 	ref, err := api.ParseRef(r.Header.Get(HeaderInstance))
 	if err != nil {
-		p.refuse(w, r, &failure{status: http.StatusBadRequest, text: textBadRequest, cause: err})
+		p.fail(w, r, &failure{status: http.StatusBadRequest, text: textBadRequest, cause: err})
+		return
+	}
+	if p.noPeerWakes.Load() && !p.router.IsOpen(ref) {
+		NotHere(w)
 		return
 	}
 	m := route.Match{Kind: route.Direct, ID: ref.ID}
@@ -80,15 +87,14 @@ func (p *Proxy) ServePeer(w http.ResponseWriter, r *http.Request) {
 	}
 	if m.Target == nil || !m.Target.Here() {
 		w.Header().Set(headerMoved, "1")
-		p.refuse(w, r, errMovedOn)
+		p.fail(w, r, errMovedOn)
 		return
 	}
 	p.forward(w, r, m, true) //nolint:contextcheck // the request carries it
 }
 
-// unreached deals with a request of which nothing was sent to another node: it waits
-// for the node's return, or for the instance to be placed anew. It reports whether that
-// is so.
+// unreached handles a request of which nothing has reached another node. It reports whether to try
+// again: until the node is back, or the instance is placed elsewhere.
 func (c *call) unreached(backend *route.Backend, err error) bool {
 	if backend.Peer == nil || !errors.Is(err, upstream.ErrNotSent) || time.Now().After(c.holdLimit()) {
 		return false
@@ -100,8 +106,8 @@ func (c *call) unreached(backend *route.Backend, err error) bool {
 	return c.sleep(movedPause) == nil
 }
 
-// peerDeadline bounds the first byte from another node, which may have to wake the
+// peerDeadline returns the deadline for the first byte from another node, which may have to wake the
 // instance first.
 func (c *call) peerDeadline() time.Time {
-	return time.Now().Add(c.spec.StartupTimeout.Std() + c.p.allowance + c.spec.RequestTimeout.Std())
+	return time.Now().Add(c.spec.StartupTimeout.Std() + c.p.allowance + c.claimed.MigrationTime() + c.spec.RequestTimeout.Std())
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/netip"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -23,7 +24,7 @@ import (
 // startup_timeout, for starts that queue behind others and for restart backoff.
 const DefaultQueueAllowance = 20 * time.Second
 
-// The bounds of logging failed requests: what a client can cause without end must not
+// The bounds of logging failed requests. A client can cause any number of them, and the log must not
 // fill the disk.
 const (
 	logRate  = 20 // lines a second
@@ -63,8 +64,8 @@ type Config struct {
 	QueuePerInstance int
 	QueueTotal       int
 	QueueAllowance   time.Duration
-	// PauseLimit bounds how long a route that pauses holds a request; as many as for a
-	// sleeping instance. 0 means the default.
+	// PauseLimit bounds how long a paused route holds a request. It holds as many as a sleeping
+	// instance. 0 means the default.
 	PauseLimit time.Duration
 
 	// Upstream bounds the connections kept to each instance.
@@ -77,9 +78,9 @@ type Config struct {
 type Proxy struct {
 	router    *route.Router
 	wakes     *wake.Queue
-	creates   *wake.Queue // nil: nothing is created by request
+	creates   *wake.Queue // nil: requests create no instances
 	created   creations
-	pauses    *wake.Queue // of routes that pause, by name
+	pauses    *wake.Queue // of paused routes, by name
 	local     http.Handler
 	log       *slog.Logger
 	now       func() time.Time
@@ -91,11 +92,13 @@ type Proxy struct {
 	logLimit  *rate.Limiter
 	metrics   *metrics
 	unknown   *serviceMetrics
-	passedOn  *serviceMetrics // of requests that other nodes have counted by service
+	passedOn  *serviceMetrics // of requests from peers, which count them by service
+
+	noPeerWakes atomic.Bool // see RefusePeerWakes
 
 	pauseLimit time.Duration
 
-	ctx    context.Context // ends with the proxy, and with it the tunnels
+	ctx    context.Context // ends with the proxy, and ends the tunnels
 	cancel context.CancelFunc
 }
 
@@ -141,8 +144,8 @@ func New(cfg Config) (*Proxy, error) {
 	return p, nil
 }
 
-// wakeClosed wakes an instance whose gate is not open: a request that saw it closed may
-// come only after the start that it would have joined has ended.
+// wakeClosed wakes an instance unless its gate is open by now: a request that saw the gate closed may
+// arrive after the start that it would have joined has ended.
 func wakeClosed(router *route.Router, waker Waker) func(context.Context, api.Ref) error {
 	return func(ctx context.Context, ref api.Ref) error {
 		if router.IsOpen(ref) {
@@ -152,15 +155,15 @@ func wakeClosed(router *route.Router, waker Waker) func(context.Context, api.Ref
 	}
 }
 
-// Settle returns when no request waits for an instance, or with ctx's cause: the moment
-// at which a successor can take the instances over.
-func (p *Proxy) Settle(ctx context.Context) error {
+// AwaitWakes returns when no request waits for an instance, or with ctx's cause. Then a successor can
+// take over the instances.
+func (p *Proxy) AwaitWakes(ctx context.Context) error {
 	if p.creates != nil {
-		if err := p.creates.Settle(ctx); err != nil {
+		if err := p.creates.AwaitEmpty(ctx); err != nil {
 			return err
 		}
 	}
-	return p.wakes.Settle(ctx)
+	return p.wakes.AwaitEmpty(ctx)
 }
 
 // Close ends every held request and every upgraded connection.
@@ -175,21 +178,20 @@ func (p *Proxy) Close() {
 
 // ServeHTTP implements http.Handler.
 func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if f := refuse(r); f != nil {
-		p.refuse(w, r, f)
+	if r.Method == http.MethodConnect || r.Method == http.MethodTrace {
+		p.fail(w, r, &failure{status: http.StatusMethodNotAllowed, text: textMethod})
 		return
 	}
 	if len(r.TransferEncoding) > 0 && front.SawContentLength(r.Context()) {
-		// Chunks and a length together: net/http went by the chunks, as it should, but
-		// what another proxy made of it is unknown, so that nothing more is taken from
-		// this connection.
+		// The request has chunks and a length. net/http went by the chunks, as it should, but
+		// another proxy may have gone by the length. So this connection takes no more requests.
 		w.Header().Set("Connection", "close")
 	}
 	m := p.router.Match(r.Host, r.URL.Path)
 	if m.Kind == route.Routed {
 		var err error
-		if m, err = p.settled(r, m); err != nil {
-			p.unsettled(w, r, err)
+		if m, err = p.awaitRoute(r, m); err != nil {
+			p.fail(w, r, err)
 			return
 		}
 	}
@@ -199,21 +201,19 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case route.Direct, route.Weighted, route.Routed:
 		p.forward(w, r, m, false) //nolint:contextcheck // the request carries it
 	default:
-		p.refuse(w, r, &failure{status: http.StatusNotFound, text: textUnknownHost})
+		p.fail(w, r, &failure{status: http.StatusNotFound, text: textUnknownHost})
 	}
 }
 
-// refuse returns why a request goes nowhere at all, or nil.
-func refuse(r *http.Request) *failure {
-	if r.Method == http.MethodConnect || r.Method == http.MethodTrace {
-		return &failure{status: http.StatusMethodNotAllowed, text: textMethod}
+// fail ends a request that has reached no service: with the page of a *failure, or without an answer
+// if the client has gone.
+func (p *Proxy) fail(w http.ResponseWriter, r *http.Request, err error) {
+	f, ok := errors.AsType[*failure](err)
+	if !ok {
+		p.unknown.count(statusClientGone)
+		panic(http.ErrAbortHandler)
 	}
-	return nil
-}
-
-// refuse answers a request that belongs to no service.
-func (p *Proxy) refuse(w http.ResponseWriter, r *http.Request, f *failure) {
 	p.unknown.count(f.status)
 	dismissBody(w, r)
-	writePage(w, r, f, requestID(r.Header))
+	writePage(w, r, f, requestID(r.Header), p.advice(r, f, false))
 }

@@ -11,14 +11,15 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
 
-// DefaultPauseLimit is how long a request may be held by a route that pauses.
+// DefaultPauseLimit is how long a paused route may hold a request.
 const DefaultPauseLimit = 30 * time.Second
 
-// retryMaintenance is what a client is told while a route is being maintained.
+// retryMaintenance is the Retry-After of a route under maintenance.
 const retryMaintenance = time.Minute
 
-// settled returns where a request goes once no route holds it, or why it goes nowhere.
-func (p *Proxy) settled(r *http.Request, m route.Match) (route.Match, error) {
+// awaitRoute waits while the request's route is paused, and returns where the request goes then. The
+// error is a *failure, for instance of a route under maintenance, or errClientGone.
+func (p *Proxy) awaitRoute(r *http.Request, m route.Match) (route.Match, error) {
 	var until time.Time
 	for m.Kind == route.Routed {
 		spec := m.Route.Spec()
@@ -44,7 +45,7 @@ func (p *Proxy) settled(r *http.Request, m route.Match) (route.Match, error) {
 	return m, nil
 }
 
-// pause holds a request until the route no longer pauses.
+// pause holds a request while its route is paused.
 func (p *Proxy) pause(ctx context.Context, name string, limit time.Duration) error {
 	err := p.pauses.Wait(ctx, api.Ref{Service: name}, limit)
 	switch {
@@ -60,8 +61,8 @@ func (p *Proxy) pause(ctx context.Context, name string, limit time.Duration) err
 	return f
 }
 
-// resumed returns when a route does not pause, or not any more. It is the one start that
-// all requests held by the route wait for.
+// resumed returns a function that returns when a route is not paused, or not any more. To the queue
+// this is the start that all requests held by the route wait for.
 func resumed(router *route.Router) func(context.Context, api.Ref) error {
 	return func(ctx context.Context, ref api.Ref) error {
 		for {
@@ -78,16 +79,6 @@ func resumed(router *route.Router) func(context.Context, api.Ref) error {
 	}
 }
 
-// unsettled ends a request that its route did not let through.
-func (p *Proxy) unsettled(w http.ResponseWriter, r *http.Request, err error) {
-	f, ok := errors.AsType[*failure](err)
-	if !ok { // the client has gone
-		p.unknown.count(statusClientGone)
-		panic(http.ErrAbortHandler)
-	}
-	p.refuse(w, r, f)
-}
-
 // pick returns the instance to try next for a request that names none.
 func (c *call) pick() *route.Target {
 	if c.route == nil {
@@ -95,7 +86,7 @@ func (c *call) pick() *route.Target {
 	}
 	for range 1 + maxCrashes {
 		target := c.route.Pick(c.avoid)
-		if target == nil || c.follow(target.Service()) {
+		if target == nil || c.setService(target.Service()) {
 			return target
 		}
 		c.avoid = target
@@ -103,8 +94,8 @@ func (c *call) pick() *route.Target {
 	return nil
 }
 
-// rematch reports whether the request's route has been replaced since it was matched, so that
-// another one may have a backend: what only the old one led to may be gone by now.
+// rematch matches the request again if its route was replaced since. It reports whether it did: then
+// the new route may have a backend, although those of the old one may be gone.
 func (c *call) rematch() (bool, error) {
 	if c.route == nil {
 		return false, nil
@@ -114,7 +105,7 @@ func (c *call) rematch() (bool, error) {
 	default:
 		return false, nil
 	}
-	m, err := c.p.settled(c.r, c.p.router.Match(c.r.Host, c.r.URL.Path))
+	m, err := c.p.awaitRoute(c.r, c.p.router.Match(c.r.Host, c.r.URL.Path))
 	if err != nil || m.Kind != route.Routed {
 		return false, err
 	}
@@ -122,9 +113,9 @@ func (c *call) rematch() (bool, error) {
 	return true, nil
 }
 
-// follow makes the request one of a service that its route leads to; false when that was
+// setService counts the request as one of a service that its route leads to; false if the service was
 // deleted meanwhile.
-func (c *call) follow(s *route.Service) bool {
+func (c *call) setService(s *route.Service) bool {
 	spec := s.Spec()
 	if spec == nil {
 		return false
@@ -138,7 +129,7 @@ func (c *call) follow(s *route.Service) bool {
 	return true
 }
 
-// noBackend says why no instance can take the request.
+// noBackend returns why no instance can take the request.
 func (c *call) noBackend() *failure {
 	f := &failure{status: http.StatusServiceUnavailable, text: textNoBackend, retryAfter: retryHeld}
 	switch {

@@ -365,7 +365,8 @@ func TestErrorPages(t *testing.T) {
 	for _, tc := range []struct {
 		accept, contentType, want string
 	}{
-		{"*/*", "text/plain; charset=utf-8", "502 Bad Gateway\nThe program at this address could not be started.\nRequest: my-id\n"},
+		{"*/*", "text/plain; charset=utf-8", "502 Bad Gateway\nThe program at this address could not be started.\n" +
+			"Run 'ten health app:broken' for the reason, and 'ten logs app:broken' for the program's output.\nRequest: my-id\n"},
 		{"text/html,*/*;q=0.8", "text/html; charset=utf-8", "<h1>502 Bad Gateway</h1>"},
 	} {
 		r := g.request(http.MethodGet, "broken.app.localhost/", nil)

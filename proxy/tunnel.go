@@ -11,8 +11,8 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
 
-// tunnel joins client and program after a switch to WebSocket, until both are done. It
-// lives as long as it is used: only the two ends, or the proxy's own, end it.
+// tunnel joins client and program after a switch to WebSocket. It ends only when both are done, one
+// breaks, or the proxy closes.
 func (c *call) tunnel(conn *upstream.Conn, resp *upstream.Response) error {
 	h := c.w.Header()
 	resp.AddTo(h)
@@ -21,11 +21,10 @@ func (c *call) tunnel(conn *upstream.Conn, resp *upstream.Response) error {
 		return fmt.Errorf("take over the client's connection: %w", err)
 	}
 	defer func() { _ = client.Close() }() // ends both copies, if they have not
-	c.status = resp.Status
-	c.metrics.answered(c.p.now().Sub(c.began), c.woken)
+	c.answered(resp.Status)
 	backend, early := conn.Hijack()
 	for _, nc := range []net.Conn{client, backend} {
-		_ = nc.SetDeadline(time.Time{}) // fails on a closed connection only, which the copies will find
+		_ = nc.SetDeadline(time.Time{}) // fails only on a closed connection, which the copies will find
 	}
 	head := appendResponseHead(nil, h)
 	if _, err := client.Write(append(head, early...)); err != nil {
@@ -61,7 +60,7 @@ func appendResponseHead(b []byte, h http.Header) []byte {
 	return append(b, "\r\n"...)
 }
 
-// join copies both ways until both ends have said that they are done, or one breaks.
+// join copies both ways until both ends are done, or one breaks.
 func join(a, b net.Conn) {
 	done := make(chan struct{})
 	go func() {
@@ -72,8 +71,8 @@ func join(a, b net.Conn) {
 	<-done
 }
 
-// pipe copies from src to dst. An orderly end is passed on and leaves the other
-// direction open; anything else ends both.
+// pipe copies from src to dst. It passes on an orderly end and leaves the other direction open. Any
+// error ends both.
 func pipe(dst, src net.Conn) {
 	_, err := io.Copy(dst, src)
 	if half, ok := dst.(interface{ CloseWrite() error }); ok && err == nil {

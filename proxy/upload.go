@@ -11,12 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/net/http/httpguts"
+
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
 
 const (
-	// continueWait is how long a client that waits for 100 Continue is left waiting
-	// when the backend says nothing.
+	// continueWait is how long a client waits for 100 Continue when the backend says nothing.
 	continueWait = time.Second
 	// sentWait is how long the last piece of a body may take to be sent after the whole
 	// response has come.
@@ -28,11 +29,11 @@ const (
 
 var uploadBuffers = sync.Pool{New: func() any { b := make([]byte, chunkRoom+uploadSize+len("\r\n")); return &b }}
 
-// errSlowClient is a request whose body stopped coming.
+// errSlowClient ends a request whose body stopped coming.
 var errSlowClient = &failure{status: http.StatusRequestTimeout, text: textSlowClient}
 
-// upload sends a request's body while its response may already be on the way: a
-// program may answer before it has read everything, or in step with it.
+// upload sends a request's body while its response may already be on the way: a program may answer
+// before it has read everything, or piece by piece.
 type upload struct {
 	call    *call
 	conn    *upstream.Conn
@@ -40,21 +41,21 @@ type upload struct {
 	r       *http.Request
 	timeout time.Duration
 
-	// interim is held by whoever writes an informational response to a client that was promised
-	// 100 Continue: net/http, too, would write that one by itself, whenever a body is first read.
+	// interim is held while an informational response is written. net/http itself would write
+	// 100 Continue at the first read of a body whose client waits for it.
 	interim sync.Mutex
-	invites bool // it was, over HTTP/1.1
+	invites bool // the client waits for 100 Continue, over HTTP/1.1
 
 	start     chan struct{} // closed when the body may be asked for
 	startOnce sync.Once
 	quit      chan struct{} // closed by finish
 	done      chan struct{} // closed when the goroutine has ended
-	settle    sync.Once     // whether the body is begun: by run, or by finish if that comes first
+	decide    sync.Once     // sets begun: by run, unless finish comes first
 
 	reading   atomic.Bool // waits for the client
 	eof       atomic.Bool // the body was read to its end
-	final     atomic.Bool // the response has come: no deadline any more
-	begun     bool        // part of the body was taken from the client; valid once settled
+	final     atomic.Bool // the response has begun: no deadline any more
+	begun     bool        // part of the body may have been read from the client; valid after decide
 	complete  bool        // all was sent; valid after done
 	clientErr error       // why reading from the client failed; valid after done
 }
@@ -63,7 +64,7 @@ func (c *call) startUpload(conn *upstream.Conn) *upload {
 	u := &upload{
 		call: c, conn: conn, client: http.NewResponseController(c.w), r: c.r, timeout: c.spec.RequestTimeout.Std(),
 		start: make(chan struct{}), quit: make(chan struct{}), done: make(chan struct{}),
-		invites: c.r.ProtoMajor == 1 && hasToken(c.r.Header.Get("Expect"), "100-continue"),
+		invites: c.r.ProtoMajor == 1 && httpguts.HeaderValuesContainsToken(c.r.Header["Expect"], "100-continue"),
 	}
 	if !c.expects && !c.passOn {
 		u.proceed()
@@ -72,11 +73,11 @@ func (c *call) startUpload(conn *upstream.Conn) *upload {
 	return u
 }
 
-// proceed lets an upload begin that waits for 100 Continue.
+// proceed starts an upload that waits for 100 Continue.
 func (u *upload) proceed() { u.startOnce.Do(func() { close(u.start) }) }
 
-// answered tells that the response has begun: the time to its first byte is over.
-func (u *upload) answered() {
+// responseBegun ends the deadline for the response's first byte.
+func (u *upload) responseBegun() {
 	u.interim.Lock()
 	defer u.interim.Unlock()
 	u.final.Store(true)
@@ -104,24 +105,22 @@ func (u *upload) invite() {
 // consumed reports whether the client's body was read to its end.
 func (u *upload) consumed() bool { return u.eof.Load() }
 
-// starved reports whether the program waits for the client, not the client for it.
-func (u *upload) starved() bool { return u.reading.Load() && !u.eof.Load() }
+// waitsForClient reports whether the client keeps the program waiting, not the other way round.
+func (u *upload) waitsForClient() bool { return u.reading.Load() && !u.eof.Load() }
 
-// finish ends the upload, which is no use once the response is complete or has failed.
-// It reports whether the whole body was sent, and the client's error if that came first.
+// finish ends the upload once the response is complete or has failed. It reports whether the whole
+// body was sent, and the client's error if that came first.
 func (u *upload) finish() (sent bool, clientErr error) {
 	if u.consumed() {
-		timer := time.NewTimer(sentWait)
-		defer timer.Stop()
 		select {
 		case <-u.done:
-		case <-timer.C:
+		case <-time.After(sentWait):
 		}
 	}
 	close(u.quit)
-	u.settle.Do(func() {})
+	u.decide.Do(func() {})
 	if !u.begun && !u.final.Load() {
-		<-u.done // the client noticed nothing: its body can go elsewhere
+		<-u.done // nothing was read from the client: the body can go elsewhere
 		return false, nil
 	}
 	select {
@@ -132,7 +131,7 @@ func (u *upload) finish() (sent bool, clientErr error) {
 	gone := u.call.gone()
 	u.call.cut = &gone
 	u.conn.Abort()
-	_ = u.client.SetReadDeadline(time.Unix(1, 0)) // a writer without deadlines has its whole body at hand
+	_ = u.client.SetReadDeadline(time.Unix(1, 0)) // a writer without deadlines has the whole body already
 	<-u.done
 	_ = u.client.SetReadDeadline(time.Now().Add(drainTime)) // likewise
 	return false, u.clientErr
@@ -142,17 +141,15 @@ func (u *upload) run() {
 	defer close(u.done)
 	wait := continueWait
 	if u.call.passOn {
-		wait = time.Until(u.call.peerDeadline()) // a node always says it, or answers
+		wait = time.Until(u.call.peerDeadline()) // a node always sends 100 Continue, or an answer
 	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
 	select {
 	case <-u.start:
-	case <-timer.C:
+	case <-time.After(wait):
 	case <-u.quit:
 		return
 	}
-	if u.settle.Do(func() { u.begun = true }); !u.begun {
+	if u.decide.Do(func() { u.begun = true }); !u.begun {
 		return
 	}
 	u.invite()
@@ -168,7 +165,7 @@ func (u *upload) run() {
 		}
 		if n > 0 || ended {
 			if _, err := u.conn.Write(u.frame(*buf, n, ended)); err != nil {
-				return // the response says why, or reading it fails as well
+				return // the response tells why, or reading it fails too
 			}
 			u.call.moved.Add(1)
 			u.extend()
@@ -184,21 +181,21 @@ func (u *upload) run() {
 	}
 }
 
-// extend moves the deadline on: a body that is being sent is no sign of a slow program.
+// extend moves the deadline on: while the body is being sent the program is not slow.
 func (u *upload) extend() {
 	if u.final.Load() {
 		return
 	}
 	u.conn.SetDeadline(time.Now().Add(u.timeout))
-	if u.final.Load() { // just now, and its lifting of the deadline may have come first
+	if u.final.Load() { // the response began just now, and may have lifted the deadline before this set it
 		u.conn.SetDeadline(time.Time{})
 	}
 }
 
-// clientFailed ends the exchange because the body can't be had.
+// clientFailed ends the exchange after an error of reading the body.
 func (u *upload) clientFailed(err error) {
 	select {
-	case <-u.quit: // broken off by finish
+	case <-u.quit: // finish broke off the read
 		return
 	default:
 	}
@@ -213,7 +210,7 @@ func (u *upload) clientFailed(err error) {
 	u.conn.Abort()
 }
 
-// frame returns what goes over the wire for the n bytes that lie at chunkRoom in buf.
+// frame returns the n bytes at chunkRoom in buf as they are sent: as a chunk if the length is unknown.
 func (u *upload) frame(buf []byte, n int, ended bool) []byte {
 	if u.r.ContentLength > 0 {
 		return buf[chunkRoom : chunkRoom+n]

@@ -106,7 +106,11 @@ func TestWakeOutcomes(t *testing.T) {
 			if res.StatusCode != tc.status || (res.Header.Get("Retry-After") != "") != tc.retry {
 				t.Errorf("%d, Retry-After %q; want %d", res.StatusCode, res.Header.Get("Retry-After"), tc.status)
 			}
-			if strings.Contains(body, "secret") || strings.Contains(body, "app:a") {
+			text, _, advised := strings.Cut(body, "Run 'ten ")
+			if !advised && tc.status != http.StatusOK {
+				t.Errorf("the page on localhost names no command: %s", body)
+			}
+			if strings.Contains(body, "secret") || strings.Contains(text, "app:a") {
 				t.Errorf("the page tells of the inside: %s", body)
 			}
 			if n := g.waker.count(api.Ref{Service: "app", ID: "a"}); tc.wakes >= 0 && n != tc.wakes {

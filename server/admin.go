@@ -11,7 +11,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/auth"
 )
 
-// adminServer serves the local admin socket, whose peers the kernel vouches for.
+// adminServer serves the local admin socket. The kernel identifies its clients.
 type adminServer struct{ http.Server }
 
 func newAdminServer(h http.Handler, log *slog.Logger) *adminServer {

@@ -2,7 +2,6 @@ package server
 
 import (
 	"log/slog"
-	"net/netip"
 
 	"golang.org/x/sys/unix"
 
@@ -11,17 +10,17 @@ import (
 )
 
 const (
-	// perConnection is how much memory the machine has for each connection that visitors may
-	// have. One costs a third of that at the worst: an answer that is not read.
+	// perConnection is the machine's memory for each allowed connection. The worst connection, one
+	// whose answer is not read, costs a third of it.
 	perConnection = 256 << 10
-	// ownFiles is how many file descriptors are kept for ten itself, for its state, its programs
-	// and the other servers; a quarter of all where that is less.
+	// ownFiles is the number of descriptors reserved for the state, the programs and the other
+	// servers. At most a quarter of all descriptors is reserved.
 	ownFiles = 1024
 )
 
 // newBound decides how many connections visitors may have.
 func newBound(cfg *config.Config, log *slog.Logger) *front.Bound {
-	b := front.BoundConfig{Connections: cfg.MaxConnections, TrustedProxies: trustedProxies(cfg), Logger: log}
+	b := front.BoundConfig{Connections: cfg.MaxConnections, TrustedProxies: cfg.TrustedNetworks(), Logger: log}
 	most := 0
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err == nil {
@@ -40,11 +39,4 @@ func newBound(cfg *config.Config, log *slog.Logger) *front.Bound {
 		b.Connections = most
 	}
 	return front.NewBound(b)
-}
-
-func trustedProxies(cfg *config.Config) (out []netip.Prefix) {
-	for _, network := range cfg.TrustedProxies {
-		out = append(out, netip.MustParsePrefix(network)) // config has checked it
-	}
-	return out
 }

@@ -24,8 +24,8 @@ const (
 	wordFailed  = "failed"  // successor, with the reason, quoted: I end
 )
 
-// control is one end of the connection between predecessor and successor. They exchange
-// words over it, and then the predecessor sends it connections.
+// control is one end of the connection between predecessor and successor. It carries words first, and
+// connections after the last word.
 type control struct {
 	conn *net.UnixConn
 	in   *bufio.Reader // for words: nothing else comes before the last of them
@@ -51,7 +51,7 @@ func (c *control) say(word, rest string) error {
 	return nil
 }
 
-// errHungUp is how an end of the connection learns that the other process has ended.
+// errHungUp means that the other process has ended.
 var errHungUp = fmt.Errorf("it ended without a word: %w", io.EOF)
 
 func hungUp(err error) bool {
@@ -83,10 +83,10 @@ func (c *control) await(ctx context.Context, word string) (rest string, err erro
 	return rest, nil
 }
 
-// What a connection that is handed over is for.
+// The purposes of a connection that is handed over.
 const (
 	sendsRequests = 0
-	sendsReports  = 1 // see [control.tell]
+	sendsReports  = 1 // see [control.reportUnderWay]
 )
 
 // dial makes a connection for requests, hands the other end to the peer and returns this one.
@@ -111,7 +111,7 @@ func (c *control) pass(ctx context.Context, what byte) (net.Conn, error) {
 	return conn, nil
 }
 
-// receive returns the next connection that the peer has handed over, and what for, or errHungUp.
+// receive returns the next connection that the peer hands over, and its purpose.
 func (c *control) receive() (conn net.Conn, what byte, err error) {
 	var b [1]byte
 	oob := make([]byte, syscall.CmsgSpace(4))
@@ -158,9 +158,8 @@ func fileConn(f *os.File) (*net.UnixConn, error) {
 	return u, nil
 }
 
-// duplicate returns a copy of a listener's descriptor. Unlike its own File method, that
-// leaves the socket, which both copies share, in non-blocking mode when the copy is handed
-// to another process: in blocking mode, an Accept of ours would no longer end when told.
+// duplicate copies a listener's descriptor and keeps the socket non-blocking. The listener's File
+// method makes the shared socket blocking on exec, and Close would then not end our Accept.
 func duplicate(ln net.Listener) (*os.File, error) {
 	sc, ok := ln.(syscall.Conn)
 	if !ok {

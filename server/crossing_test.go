@@ -16,6 +16,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/fake"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 // TestUpgradeBetweenNodes: what is under way from one node to an instance on another goes on
@@ -145,14 +146,14 @@ func (s *testServer) replace() (end func()) {
 // startPair starts two nodes; the instance app:one is on the second.
 func startPair(t *testing.T, program http.Handler, wrap func(driver.Driver) driver.Driver) (entry, owner *testServer) {
 	t.Helper()
-	config := func(text string) string {
+	inDir := func(text string) string {
 		dir := tempDir(t)
 		if err := os.WriteFile(filepath.Join(dir, "tenement.toml"), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		return dir
 	}
-	entry = startServer(t, config("[cluster]\nnode_name = \"entry\"\n"+
+	entry = startServer(t, inDir("[cluster]\nnode_name = \"entry\"\n"+
 		"[service.app]\ncommand = \"true\"\nplacement.constraints = [\"zone = b\"]\n[instances]\napp = [\"one\"]\n"))
 	self, err := entry.client.Node(t.Context())
 	if err != nil {
@@ -162,8 +163,8 @@ func startPair(t *testing.T, program http.Handler, wrap func(driver.Driver) driv
 	t.Cleanup(m.Close)
 	// Its ports are not replaced when they are taken, as by the same test of somebody else.
 	address := fmt.Sprintf("127.%d.%d.2", 1+rand.IntN(250), rand.IntN(250)) //nolint:gosec // no secret
-	dir := config(fmt.Sprintf("[cluster]\nnode_name = \"owner\"\nadvertise = %q\nzone = \"b\"\njoin = [%q]\nsecret_file = %q\n", address,
-		self.PeerAddress, filepath.Join(entry.dir, internalDir, secretFile)))
+	dir := inDir(fmt.Sprintf("[cluster]\nnode_name = \"owner\"\nadvertise = %q\nzone = \"b\"\njoin = [%q]\nsecret_file = %q\n", address,
+		self.PeerAddress, config.SecretPath(entry.dir)))
 	owner = startServer(t, dir, func(o *Options) {
 		for name := range o.Drivers {
 			o.Drivers[name] = wrap(m.Driver(name))

@@ -1,4 +1,3 @@
-// Package server is the composition root: it builds the parts of a node, joins them by
-// the small interfaces that each declares, starts them in order and stops them in
-// reverse. It also replaces a running server by its successor without a failed request.
+// Package server is the process: it holds the listeners and the lock on the data directory, opens a
+// node behind them, and replaces itself by a successor without a failed request.
 package server

@@ -3,15 +3,16 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
 
+	"github.com/tenement-fleet/tenement/internal/listeners"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/server/auth"
 )
@@ -21,18 +22,18 @@ const (
 	listenerHTTP   = "http"
 	listenerAdmin  = "admin"
 	listenerTLS    = "tls"       // if there is one
-	listenerPassed = "passed on" // what a predecessor still gets
+	listenerPassed = "passed on" // requests that still reach the predecessor
 )
 
-// door is one listener with what answers behind it.
+// door is a listener and the server behind it.
 type door struct {
 	name string
 	net.Listener
-	relay *relay // nil at the door for what is passed on: it shares that of the network
+	relay *relay // nil for listenerPassed, which shares the relay of listenerHTTP
 	http  httpServer
 }
 
-// httpServer is a front, or what is enough for the admin socket.
+// httpServer is a [front.Server] or an [adminServer].
 type httpServer interface {
 	Serve(net.Listener) error
 	Drain(context.Context) error
@@ -48,8 +49,8 @@ func (s *server) door(name string) *door {
 	return nil
 }
 
-// relays calls f with the relay of every door that has one.
-func (s *server) relays(f func(*door)) {
+// eachRelay calls f with every door that has a relay.
+func (s *server) eachRelay(f func(*door)) {
 	for _, d := range s.doors {
 		if d.relay != nil {
 			f(d)
@@ -59,9 +60,9 @@ func (s *server) relays(f func(*door)) {
 
 func (s *server) adminSocket() string { return filepath.Join(s.cfg.DataDir, "ten.sock") }
 
-// inherit takes a predecessor's listeners. What can't change while a server is replaced
-// is refused, or said.
-func (s *server) inherit(before *predecessor) error {
+// inheritDoors takes over a predecessor's listeners. A changed data directory is an error, and a
+// changed port a warning.
+func (s *server) inheritDoors(before *predecessor) error {
 	if before == nil {
 		return nil
 	}
@@ -107,14 +108,14 @@ func (s *server) listen(ctx context.Context) error {
 	if s.door(listenerHTTP) == nil {
 		ln, err := lc.Listen(ctx, "tcp", net.JoinHostPort(cmp.Or(s.cfg.HTTPBind, s.cfg.Bind), strconv.Itoa(s.cfg.Port)))
 		if err != nil {
-			return fmt.Errorf("listen for requests: %w", explainListen(err, s.cfg.Port, "port"))
+			return fmt.Errorf("listen for requests: %w", listeners.Explain(err, s.cfg.Port, "port"))
 		}
 		s.doors = append(s.doors, &door{name: listenerHTTP, Listener: ln, relay: newRelay()})
 	}
 	if s.door(listenerTLS) == nil && s.cfg.TLSPort != 0 {
 		ln, err := lc.Listen(ctx, "tcp", net.JoinHostPort(s.cfg.Bind, strconv.Itoa(s.cfg.TLSPort)))
 		if err != nil {
-			return fmt.Errorf("listen for requests over TLS: %w", explainListen(err, s.cfg.TLSPort, "tls_port"))
+			return fmt.Errorf("listen for requests over TLS: %w", listeners.Explain(err, s.cfg.TLSPort, "tls_port"))
 		}
 		s.doors = append(s.doors, &door{name: listenerTLS, Listener: ln, relay: newRelay()})
 	}
@@ -128,9 +129,9 @@ func (s *server) listen(ctx context.Context) error {
 	return nil
 }
 
-// open begins to accept connections; their requests wait until serve is called.
-func (s *server) open(before *predecessor) {
-	s.web.Store(s.node.web)
+// openDoors starts to accept connections. Their requests wait until serve is called.
+func (s *server) openDoors(before *predecessor) {
+	s.web.Store(s.node.Certificates())
 	if before != nil {
 		s.doors = append(s.doors, &door{name: listenerPassed, Listener: before})
 	}
@@ -138,7 +139,7 @@ func (s *server) open(before *predecessor) {
 		switch d.name {
 		case listenerAdmin:
 			d.http = newAdminServer(d.relay, s.opts.Logger)
-			d.Listener.(*net.UnixListener).SetUnlinkOnClose(true) // who serves last removes it
+			d.Listener.(*net.UnixListener).SetUnlinkOnClose(true) // the last server removes the socket
 		case listenerPassed:
 			d.http = front.New(front.Config{Handler: restoreClient(s.door(listenerHTTP).relay), Bound: s.bound, Logger: s.opts.Logger})
 		case listenerTLS:
@@ -154,13 +155,13 @@ func (s *server) open(before *predecessor) {
 	}
 }
 
-// serve lets the node answer: on the network by host name, on the admin socket the API.
+// serve connects the doors to the node: the ports to its proxy, the admin socket to its API.
 func (s *server) serve() {
-	s.web.Store(s.node.web)
-	s.relays(func(d *door) {
-		var h http.Handler = s.node.proxy
+	s.web.Store(s.node.Certificates())
+	s.eachRelay(func(d *door) {
+		h := s.node.Proxy()
 		if d.name == listenerAdmin {
-			h = s.node.api
+			h = s.node.API()
 		}
 		d.relay.serve(h)
 	})
@@ -177,4 +178,12 @@ func (s *server) drain(ctx context.Context, these func(*door) bool) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
+}
+
+// webTLS configures the TLS port with the certificates of the current node.
+func (s *server) webTLS() *tls.Config {
+	return &tls.Config{
+		MinVersion:     tls.VersionTLS12,
+		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.web.Load().For(hello) },
+	}
 }

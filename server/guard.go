@@ -5,12 +5,14 @@ import (
 	"log/slog"
 	"os"
 
+	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/runtime/agent"
 	"github.com/tenement-fleet/tenement/runtime/fence"
+	"github.com/tenement-fleet/tenement/server/machine"
 )
 
-// Guard is the life of a process that was started to end what outlives its node's lease;
-// is tells whether the one with these arguments was.
+// Guard runs this process as a guard if args ask for one, and reports in is whether they do. A guard
+// kills the programs that outlive their node's lease.
 func Guard(args []string) (code int, is bool) {
 	if !fence.IsGuard(args) {
 		return 0, false
@@ -18,15 +20,14 @@ func Guard(args []string) (code int, is bool) {
 	return fence.Guard(args, newKiller), true
 }
 
-// newKiller returns what a guard kills by. Its argument is the directory of the records
-// of what runs.
+// newKiller returns a guard's kill function. The argument names the directory of the run records.
 func newKiller(args []string) (fence.Killer, error) {
-	drivers, err := newDrivers()
+	drivers, err := machine.NewDrivers()
 	if err != nil {
 		return nil, err
 	}
 	log := slog.New(slog.NewJSONHandler(os.Stderr, nil))
 	return func(ctx context.Context, expired func() bool) (int, error) {
-		return agent.KillFenced(ctx, args[0], agent.BootID(), drivers, expired, log)
+		return agent.KillFenced(ctx, args[0], proc.BootID(), drivers, expired, log)
 	}, nil
 }

@@ -26,23 +26,22 @@ const envContained = "TENEMENT_CONTAINED"
 
 const firstInherited = 3
 
-// endedAnyway is how long a successor may take to end that has hung up.
-const endedAnyway = time.Second
+// exitWait is how long a successor may take to exit after it has hung up.
+const exitWait = time.Second
 
-// predecessor is the process that this one takes over from. Once this one serves, the
-// predecessor hands it connections over which it passes on the requests that still reach
-// it; as a net.Listener, it is where they come from.
+// predecessor is the process that this one takes over from. It passes on the requests that still reach
+// it. As a net.Listener, it yields the connections that carry them.
 type predecessor struct {
 	conn      *control
 	listeners map[string]net.Listener
 	left      chan struct{} // closed when it is gone
 	leave     sync.Once
-	underWay  atomic.Pointer[[]api.Ref] // see hear; nil until it has said so
+	underWay  atomic.Pointer[[]api.Ref] // see readReports; nil before the first report
 	hearing   sync.WaitGroup
 }
 
-// inherit returns what a predecessor left this process: nil when there is none.
-func inherit(lookup func(string) string) (*predecessor, error) {
+// findPredecessor returns the process that started this one as its successor, or nil.
+func findPredecessor(lookup func(string) string) (*predecessor, error) {
 	names := lookup(envHandover)
 	if names == "" {
 		return nil, nil
@@ -85,8 +84,8 @@ func (p *predecessor) takeOver(ctx context.Context, version string) error {
 	return err
 }
 
-// release tells the predecessor that it may end.
-func (p *predecessor) release() error {
+// confirm tells the predecessor that this process serves.
+func (p *predecessor) confirm() error {
 	if p == nil {
 		return nil
 	}
@@ -114,7 +113,7 @@ func (p *predecessor) Accept() (net.Conn, error) {
 		if err != nil || what != sendsReports {
 			return conn, err
 		}
-		p.hearing.Go(func() { p.hear(conn) })
+		p.hearing.Go(func() { p.readReports(conn) })
 	}
 }
 
@@ -124,7 +123,7 @@ func (p *predecessor) Close() error { return p.conn.conn.Close() }
 // Addr implements net.Listener.
 func (p *predecessor) Addr() net.Addr { return p.conn.conn.LocalAddr() }
 
-// SetDeadline sets one for Accept.
+// SetDeadline sets the deadline of Accept.
 func (p *predecessor) SetDeadline(t time.Time) error { return p.conn.conn.SetReadDeadline(t) }
 
 // successor is a process that is to take over, seen from the one that started it.
@@ -179,8 +178,8 @@ func startSuccessor(program string, args []string, doors []*door, contained bool
 	return s, nil
 }
 
-// takeOver tells the successor that everything is free, and returns once it serves. A
-// successor that fails, or does not when ctx ends, is gone afterwards.
+// takeOver tells the successor that the data directory is free, and returns once the successor serves.
+// On an error the successor has ended.
 func (s *successor) takeOver(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, successorServing)
 	defer cancel()
@@ -194,8 +193,7 @@ func (s *successor) takeOver(ctx context.Context) error {
 	return nil
 }
 
-// abandon ends the successor because of cause, and returns that with what else is known
-// once it is gone.
+// abandon ends the successor and waits for it. It returns cause, with the exit status if that helps.
 func (s *successor) abandon(cause error) error {
 	_ = s.conn.conn.Close()
 	if !errors.Is(cause, errHungUp) {
@@ -203,8 +201,8 @@ func (s *successor) abandon(cause error) error {
 		s.wait()
 		return cause
 	}
-	// It has ended, or is about to: how is of interest.
-	late := time.AfterFunc(endedAnyway, func() { _ = s.cmd.Process.Kill() })
+	// The successor exits by itself, and its status explains why.
+	late := time.AfterFunc(exitWait, func() { _ = s.cmd.Process.Kill() })
 	defer late.Stop()
 	how := s.wait()
 	return fmt.Errorf("%w%s; what it printed is in the log of this server", cause, how)

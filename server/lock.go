@@ -9,6 +9,9 @@ import (
 	"path/filepath"
 	"syscall"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 // lockDir makes the data directory and makes sure that no other server uses it.
@@ -16,7 +19,7 @@ func (s *server) lockDir(ctx context.Context) error {
 	if err := os.MkdirAll(s.cfg.DataDir, 0o755); err != nil { //nolint:gosec // instances' users pass through it
 		return fmt.Errorf("open data directory: %w", err)
 	}
-	internal := filepath.Join(s.cfg.DataDir, internalDir)
+	internal := config.Internal(s.cfg.DataDir)
 	if err := os.MkdirAll(internal, 0o700); err != nil {
 		return fmt.Errorf("open data directory: %w", err)
 	}
@@ -29,7 +32,7 @@ func (s *server) lockDir(ctx context.Context) error {
 	}
 	switch err := s.lockWhenEnded(ctx, lock); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
-		return errors.Join(fmt.Errorf("open data directory %s: another server uses it%s", s.cfg.DataDir, holder(lock)), lock.Close())
+		return errors.Join(fmt.Errorf("open data directory %s: another server uses it%s", s.cfg.DataDir, describeHolder(lock)), lock.Close())
 	case err != nil:
 		return errors.Join(fmt.Errorf("lock data directory %s: %w", s.cfg.DataDir, err), lock.Close())
 	}
@@ -37,20 +40,17 @@ func (s *server) lockDir(ctx context.Context) error {
 	if err := noteHolder(lock); err != nil {
 		s.opts.Logger.Warn("a second server would not say that this one runs", "error", err)
 	}
-	for _, d := range s.opts.Drivers { // there was no directory for it until now
-		remember(d, s.cfg)
-	}
 	return nil
 }
 
-// lockEnding is what a server writes into its lock, after its process, when it is about to end.
+// lockEnding follows the pid in the lock file while a server is ending.
 const lockEnding = "ending"
 
 // endingWait bounds the wait for a server that is about to end.
 const endingWait = time.Minute
 
-// lockWhenEnded takes the lock. Of a server that was told to end it waits for that: whoever
-// restarts one need not know how long its last requests take.
+// lockWhenEnded takes the lock. It waits for a server that is ending, so that a restart need not know
+// how long the last requests take.
 func (s *server) lockWhenEnded(ctx context.Context, lock *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, endingWait)
 	defer cancel()
@@ -67,9 +67,7 @@ func (s *server) lockWhenEnded(ctx context.Context, lock *os.File) error {
 		if !told {
 			s.opts.Logger.Info("the server before this one is about to end: this one waits for it", "pid", pid)
 		}
-		select {
-		case <-time.After(lockPause):
-		case <-ctx.Done():
+		if !within.Pause(ctx, lockPause) {
 			return err
 		}
 	}
@@ -84,7 +82,7 @@ func (s *server) noteEnding() {
 	}
 }
 
-// noteHolder writes into the lock whose it is.
+// noteHolder writes this process's pid into the lock file.
 func noteHolder(lock *os.File) error {
 	if err := lock.Truncate(0); err != nil {
 		return fmt.Errorf("note own process: %w", err)
@@ -95,13 +93,13 @@ func noteHolder(lock *os.File) error {
 	return nil
 }
 
-// holder says which process has a lock, as far as that has noted it, and how to stop it.
-func holder(lock *os.File) string {
+// describeHolder names the process in a lock file, if any, and says how to stop it.
+func describeHolder(lock *os.File) string {
 	var pid int
 	if _, err := fmt.Fscan(lock, &pid); err != nil {
 		return ""
 	}
-	return fmt.Sprintf(": process %d; 'kill -INT %[1]d' stops it with its programs, 'ten upgrade' has it read its configuration again", pid)
+	return fmt.Sprintf(": process %d; 'kill -INT %[1]d' stops it with its programs, 'ten reload' makes it read its configuration again", pid)
 }
 
 func (s *server) unlock() {

@@ -66,7 +66,7 @@ func actAsSuccessor(mode string) int {
 		}
 		return 0
 	}
-	before, err := inherit(os.Getenv)
+	before, err := findPredecessor(os.Getenv)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
@@ -91,7 +91,9 @@ func actAsSuccessor(mode string) int {
 	if conn, err := net.Dial("unix", os.Getenv(envNotify)); err == nil {
 		_ = conn.Close()
 	}
-	select {} // until it is killed
+	for { // until it is killed; the runtime would end an empty select as a deadlock
+		time.Sleep(time.Hour)
+	}
 }
 
 func runSuccessor(mode string) error {
@@ -151,6 +153,8 @@ func testConfig(dir string) (*config.Config, error) {
 	}
 	return cfg, err
 }
+
+var refOne = api.Ref{Service: "app", ID: "one"}
 
 const oneService = "[service.app]\ncommand = \"true\"\n[instances]\napp = [\"one\"]\n"
 

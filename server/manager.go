@@ -13,43 +13,41 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// envWatchdogPID names the process that the service manager watches. A successor must not
-// take it for another's affair.
+// envWatchdogPID names the process that the service manager watches. A successor gets it empty, or it
+// would ignore the watchdog.
 const envWatchdogPID = "WATCHDOG_PID"
 
-// tellWait bounds how long a service manager that hangs can hold this server up.
-const tellWait = 5 * time.Second
+// managerWait bounds the wait for a service manager that hangs.
+const managerWait = 5 * time.Second
 
 // portWait bounds a request to the port for visitors.
 const portWait = 5 * time.Second
 
-// tell tells the service manager, by systemd's protocol, how this server does. Without one
-// that listens it does nothing.
-func (s *server) tell(state string) {
+// tellManager sends a state to the service manager, if there is one.
+func (s *server) tellManager(state string) {
 	if err := notify(os.Getenv("NOTIFY_SOCKET"), state); err != nil {
 		s.opts.Logger.Warn("the service manager is not told", "state", state, "error", err)
 	}
 }
 
-// notify is sd_notify(3), which in the library that else reads the watchdog's settings waits
-// for ever.
+// notify is sd_notify(3) with a timeout; go-systemd's can block forever.
 func notify(socket, state string) error {
 	if socket == "" {
 		return nil
 	}
-	conn, err := net.DialTimeout("unixgram", socket, tellWait) //nolint:gosec // whoever started ten says where
+	conn, err := net.DialTimeout("unixgram", socket, managerWait) //nolint:gosec // whoever started ten says where
 	if err != nil {
 		return err
 	}
-	err = conn.SetWriteDeadline(time.Now().Add(tellWait))
+	err = conn.SetWriteDeadline(time.Now().Add(managerWait))
 	if err == nil {
 		_, err = conn.Write([]byte(state))
 	}
 	return errors.Join(err, conn.Close())
 }
 
-// reportAlive tells the service manager, as often as it wants, that this server answers,
-// until ctx ends. A request that hangs is a report that does not come.
+// reportAlive feeds the service manager's watchdog until ctx ends. It skips a report when this server
+// does not answer its own request.
 func (s *server) reportAlive(ctx context.Context) {
 	limit, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
@@ -73,12 +71,12 @@ func (s *server) reportAlive(ctx context.Context) {
 				continue
 			}
 		}
-		s.tell(daemon.SdNotifyWatchdog)
+		s.tellManager(daemon.SdNotifyWatchdog)
 	}
 }
 
-// askItself makes a request for which every part of the server must work that answers the
-// API. It comes by the admin socket, which no flood of visitors can fill.
+// askItself requests /health, which needs every part of the API. It uses the admin socket, which
+// visitors can't flood.
 func (s *server) askItself(ctx context.Context) error {
 	client := http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
@@ -95,11 +93,11 @@ func (s *server) askItself(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("ask for health: %w", err)
 	}
-	return resp.Body.Close() // whatever it says: it is an answer
+	return resp.Body.Close() // any status is an answer
 }
 
-// askPort makes sure that the port for visitors is served. No restart would help against a flood,
-// which others get through, nor against a firewall.
+// askPort checks that the port for visitors is served. A flood or a firewall is no error, because a
+// restart would not help.
 func (s *server) askPort(ctx context.Context, wait time.Duration) error {
 	addr, before := s.door(listenerHTTP).Addr(), s.bound.Accepted()
 	d := net.Dialer{Timeout: wait}
@@ -117,7 +115,7 @@ func (s *server) askPort(ctx context.Context, wait time.Duration) error {
 	if err == nil {
 		_, err = conn.Read(make([]byte, 1))
 	}
-	if errors.Is(err, os.ErrDeadlineExceeded) { // to be turned away is an answer, too
+	if errors.Is(err, os.ErrDeadlineExceeded) { // a closed connection is an answer too
 		return fmt.Errorf("ask the port for visitors: no answer within %s", wait)
 	}
 	return nil

@@ -11,9 +11,8 @@ import (
 	"sync/atomic"
 )
 
-// relay is the handler behind a listener for as long as the listener lives. What is
-// behind the relay changes: the node that serves, a hold while nobody does, and at the
-// end the successor's process.
+// relay is a listener's handler for the listener's whole life. Its target changes: the node, a hold
+// during a hand-over, and finally the successor.
 type relay struct{ current atomic.Pointer[http.Handler] }
 
 // newRelay returns a relay that holds requests until serve is called.
@@ -58,14 +57,13 @@ func (h *hold) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// What a request that is passed on carries of the connection that it came on: the address
-// of the client, and "https" if that was TLS.
+// These headers carry a passed-on request's client address, and "https" if it came over TLS.
 const (
 	headerClient = "X-Tenement-Client"
 	headerScheme = "X-Tenement-Scheme"
 )
 
-// restoreClient gives requests that a predecessor passes on what they lost by that.
+// restoreClient restores the client address and scheme of requests that a predecessor passes on.
 func restoreClient(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		req.RemoteAddr = req.Header.Get(headerClient)
@@ -105,7 +103,7 @@ func newForwarder(dial func(context.Context) (net.Conn, error), log *slog.Logger
 	return f
 }
 
-// passOn leaves a request as it came, but for what httputil takes out of it.
+// passOn keeps a request as it came. It puts back the headers that httputil removes.
 func passOn(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme, r.Out.URL.Host = "http", "successor"
 	r.Out.URL.RawQuery = r.In.URL.RawQuery
@@ -128,7 +126,7 @@ func (f *forwarder) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		f.two.ServeHTTP(w, req)
 		return
 	}
-	if !strings.Contains(strings.ToLower(req.Header.Get("Upgrade")), "websocket") { // what else it offers is ignored
+	if !strings.Contains(strings.ToLower(req.Header.Get("Upgrade")), "websocket") { // other upgrades are ignored
 		w.Header().Set("Connection", "close")
 	}
 	f.one.ServeHTTP(w, req)

@@ -200,6 +200,11 @@ func TestDuplicate(t *testing.T) {
 	}
 }
 
+type releasedNode struct {
+	*route.Router
+	io.Closer
+}
+
 // TestElsewhere: an instance is not idle while a server or node that was replaced has requests for
 // it, whichever took over since.
 func TestElsewhere(t *testing.T) {
@@ -207,20 +212,20 @@ func TestElsewhere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	past := &node{router: router}
+	past := releasedNode{Router: router}
 	before := &predecessor{left: make(chan struct{})}
-	s := &server{before: before, past: []*node{past}}
+	s := &server{before: before, past: []released{past}}
 	other := api.Ref{Service: "app", ID: "other"}
-	elsewhere := s.elsewhere()
-	if !elsewhere(refOne) || !elsewhere(other) {
+	uncounted := s.uncounted()
+	if !uncounted(refOne) || !uncounted(other) {
 		t.Error("nobody knows what the predecessor has under way, and yet it counts as nothing")
 	}
 	before.underWay.Store(&[]api.Ref{refOne})
-	if !elsewhere(refOne) || elsewhere(other) {
-		t.Errorf("the predecessor has requests for %s: got %t, and %t for %s", refOne, elsewhere(refOne), elsewhere(other), other)
+	if !uncounted(refOne) || uncounted(other) {
+		t.Errorf("the predecessor has requests for %s: got %t, and %t for %s", refOne, uncounted(refOne), uncounted(other), other)
 	}
 	close(before.left)
-	if elsewhere(refOne) {
+	if uncounted(refOne) {
 		t.Error("the predecessor is gone, but counts")
 	}
 
@@ -228,7 +233,7 @@ func TestElsewhere(t *testing.T) {
 	router.PutInstance(&api.Instance{Service: "app", ID: "other", Desired: api.DesiredRunning})
 	router.Open(other, api.Endpoint{Network: "tcp", Address: "127.0.0.1:1"})
 	m := router.Match("other.app.localhost", "/")
-	if _, ok := m.Target.Claim(); !ok || !elsewhere(other) || elsewhere(refOne) {
-		t.Errorf("a request in a node that was released: claimed %t, counts %t", ok, elsewhere(other))
+	if _, ok := m.Target.Claim(); !ok || !uncounted(other) || uncounted(refOne) {
+		t.Errorf("a request in a node that was released: claimed %t, counts %t", ok, uncounted(other))
 	}
 }

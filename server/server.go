@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,33 +17,35 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/server/config"
+	"github.com/tenement-fleet/tenement/server/machine"
+	"github.com/tenement-fleet/tenement/server/node"
 )
 
-// ErrInterrupted as the cause of the end of Run's context says that a person pressed
-// Ctrl-C: the programs are to end too. Any other cause leaves them running.
+// ErrInterrupted is the cause of Run's context after Ctrl-C. It ends the programs too. Any other cause
+// leaves them running.
 var ErrInterrupted = errors.New("interrupted")
 
 // How long the steps of ending and replacing a server may take.
 const (
 	successorReady   = 30 * time.Second // to check its configuration
 	successorServing = 60 * time.Second // to open state and find its programs
-	settleWakes      = 10 * time.Second // for wakes under way when a successor is ready
-	settleHeld       = 2 * time.Second  // and for those that came then, while all requests are held
+	runsWait         = 30 * time.Second // for jobs and commands under way, while requests flow
+	wakesWait        = 10 * time.Second // for wakes under way when a successor is ready
+	wakesWaitHeld    = 2 * time.Second  // for later wakes, while all requests are held
 	drainReplaced    = time.Hour        // for requests under way when a successor serves
-	drainUnheard     = 30 * time.Second // and when it does not hear for which programs
-	drainEnd         = 10 * time.Second // and when nobody does until the next start
-	drainInterrupted = 2 * time.Second  // and when somebody waits at a terminal
-	stopPrograms     = 30 * time.Second // for programs to end, on an interrupt
-	leaveWait        = 2 * time.Second  // to tell the other nodes
+	drainUnheard     = 30 * time.Second // the same, when the successor reads no reports
+	drainEnd         = 10 * time.Second // the same, without a successor
+	drainInterrupted = 2 * time.Second  // the same, after Ctrl-C
+	leaveWait        = 2 * time.Second  // to tell the leader
 )
 
-// Options is what [Run] is told.
+// Options configures [Run].
 type Options struct {
-	// Load returns the configuration; it is asked once, after the listeners of a
-	// predecessor, if any, have been inherited.
+	// Load returns the configuration. Run calls it once, after inheriting a predecessor's listeners.
 	Load    func() (*config.Config, error)
 	Version string
 	Logger  *slog.Logger
@@ -55,17 +56,16 @@ type Options struct {
 	// Program and Args start a successor; the default is this process's own.
 	Program string
 	Args    []string
-	// Guard is the program, whose main function calls [Guard], that ends what must not
-	// run when this process can't; empty means none.
+	// Guard names a program whose main function calls [Guard]. Empty means no guard.
 	Guard string
 	// Drivers are the ways to run a program; the default is every one of this build.
 	Drivers map[api.Isolation]driver.Driver
 	// simulated says that Drivers are the caller's.
 	simulated bool
 	Now       func() time.Time // nil means time.Now
-	// Hurry is closed by who won't wait until the programs have ended: they are killed.
+	// Hurry, once closed, kills the programs instead of waiting for them to end.
 	Hurry <-chan struct{}
-	// contained says that this process ends with its container's first, which it has replaced.
+	// contained says that this process is its container's first, or a successor of that one.
 	contained bool
 	// Fatal ends the process after a storage error that makes going on unsafe; the
 	// default prints the error to standard error and exits with 1.
@@ -74,7 +74,7 @@ type Options struct {
 
 func (o *Options) setDefaults() (err error) {
 	if o.simulated = o.Drivers != nil; !o.simulated {
-		if o.Drivers, err = newDrivers(); err != nil {
+		if o.Drivers, err = machine.NewDrivers(); err != nil {
 			return err
 		}
 	}
@@ -101,7 +101,7 @@ func (o *Options) setDefaults() (err error) {
 
 // Run serves until ctx ends or a successor has taken over, and returns nil then.
 func Run(ctx context.Context, opts Options) error {
-	before, err := inherit(os.Getenv)
+	before, err := findPredecessor(os.Getenv)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func run(ctx context.Context, opts *Options, before *predecessor) error {
 		opts.Logger.Error("a service can't start here", "problem", cfg.Missing[i].Error())
 	}
 	s := &server{
-		opts: opts, cfg: cfg, able: examine(ctx, opts, cfg), bound: newBound(cfg, opts.Logger),
+		opts: opts, cfg: cfg, able: machine.Examine(ctx, opts.Drivers, cfg.DataDir, opts.simulated), bound: newBound(cfg, opts.Logger),
 		upgrades: make(chan upgrade, 1), ended: make(chan struct{}),
 	}
 	defer s.close()
@@ -148,21 +148,21 @@ func run(ctx context.Context, opts *Options, before *predecessor) error {
 type server struct {
 	opts    *Options
 	cfg     *config.Config
-	able    abilities
+	able    machine.Abilities
 	lock    *os.File // on the data directory
 	doors   []*door
 	bound   *front.Bound // of all doors but the admin socket
-	node    *node
-	past    []*node        // released for successors that failed
-	before  *predecessor   // from which this one took over, nil if there was none
+	node    *node.Node
+	past    []released     // nodes that were released for a successor that failed
+	before  *predecessor   // nil without a predecessor
 	resign  func()         // ends the reports to the service manager
 	serving sync.WaitGroup // the doors' accept loops, and the reports to the service manager
 	web     atomic.Pointer[secret.WebCertificates]
 
-	reachable bool // the port for visitors could be reached from here; of reportAlive
+	reachable bool // reportAlive has reached the port for visitors before
 
-	upgrading atomic.Bool  // from the request on: there is one at a time
-	upgrades  chan upgrade // has room for it
+	upgrading atomic.Bool  // allows one upgrade at a time
+	upgrades  chan upgrade // has room for that one
 	ended     chan struct{}
 }
 
@@ -170,7 +170,7 @@ type server struct {
 // answered.
 func (s *server) start(ctx context.Context, before *predecessor) error {
 	s.before = before
-	if err := s.inherit(before); err != nil {
+	if err := s.inheritDoors(before); err != nil {
 		return err
 	}
 	if err := before.takeOver(ctx, s.opts.Version); err != nil {
@@ -183,28 +183,32 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 		return err
 	}
 	var err error
-	if s.node, err = openNode(ctx, s.nodeConfig(s.elsewhere())); err != nil {
+	if s.node, err = node.Open(ctx, s.nodeConfig(s.uncounted())); err != nil {
 		return err
 	}
-	s.open(before)
+	s.openDoors(before)
 	s.serve()
-	if err := before.release(); err != nil {
+	if err := before.confirm(); err != nil {
 		s.opts.Logger.Warn("the predecessor does not hear that this server serves", "error", err)
 	}
-	// A token that was made before our socket could be seen, but after the first look.
-	if err := s.node.importTokens(ctx); err != nil {
+	// A token may have been made after the node opened and before the socket was visible.
+	if err := s.node.ImportTokens(ctx); err != nil {
 		s.opts.Logger.Warn("tokens wait for the next start", "error", err)
 	}
+	s.linkSpareSocket()
 	s.announce()
 	return nil
 }
 
-func (s *server) nodeConfig(elsewhere func(api.Ref) bool) nodeConfig {
+func (s *server) nodeConfig(uncounted func(api.Ref) bool) node.Config {
 	_, port, _ := net.SplitHostPort(s.door(listenerHTTP).Addr().String())
-	return nodeConfig{Options: s.opts, cfg: s.cfg, able: s.able, upgrade: s.upgrade, elsewhere: elsewhere, httpPort: port, bound: s.bound}
+	return node.Config{
+		Config: s.cfg, Version: s.opts.Version, Logger: s.opts.Logger, Now: s.opts.Now, Drivers: s.opts.Drivers, Machine: s.able,
+		Guard: s.opts.Guard, Fatal: s.opts.Fatal, Upgrade: s.upgrade, HTTPPort: port, Uncounted: uncounted, Bound: s.bound,
+	}
 }
 
-// announce says where the server is, and who reaches what there.
+// announce prints the server's addresses, and who can reach them.
 func (s *server) announce() {
 	var ports []string
 	for _, listener := range []struct{ name, scheme string }{{listenerHTTP, "http"}, {listenerTLS, "https"}} {
@@ -214,20 +218,38 @@ func (s *server) announce() {
 		}
 	}
 	addr := s.door(listenerHTTP).Addr()
-	peers := []string{portOf(s.node.peers.gossipAddress()), portOf(s.node.peers.peerAddress())}
-	if s.cfg.HTTPBind != "" { // which the other ports have nothing to do with
+	peers := s.node.PeerPorts()
+	if s.cfg.HTTPBind != "" { // it applies to the HTTP port only
 		fmt.Fprintf(s.opts.Out, "port %s is open on %s only; %s to servers with the cluster's secret\n", ports[0], s.cfg.HTTPBind, strings.Join(peers, " and "))
 	} else {
 		fmt.Fprintln(s.opts.Out, openTo(addr, ports, peers))
 	}
-	s.tell(daemon.SdNotifyReady)
+	if next := firstStep(s.cfg); next != "" && len(s.node.Instances()) == 0 {
+		fmt.Fprintln(s.opts.Out, "nothing runs yet: "+next)
+	}
+	s.tellManager(daemon.SdNotifyReady)
 	if s.opts.Serving != nil {
 		s.opts.Serving(addr)
 	}
 }
 
+// firstStep says how to get a first instance. It returns "" if the configuration has an instance, or
+// names a cluster that gives this server its work.
+func firstStep(cfg *config.Config) string {
+	switch {
+	case len(cfg.Instances) > 0 || len(cfg.Cluster.Join) > 0 || cfg.Cluster.TokenFile != "":
+		return ""
+	case len(cfg.Services) > 0:
+		return "'ten start " + cfg.Services[0].Name + ":main' makes an instance"
+	case cfg.File != "":
+		return "add a [service.NAME] with a command to " + cfg.File + ", then run 'ten reload'"
+	default:
+		return "run 'ten init' and 'ten deploy' in your app's directory; or apply services with Terraform"
+	}
+}
+
 func portOf(address string) string {
-	_, port, _ := net.SplitHostPort(address) // it is one that is listened on
+	_, port, _ := net.SplitHostPort(address) // a listener's address is well formed
 	return port
 }
 
@@ -255,12 +277,8 @@ func (s *server) loop(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return s.end(ctx, s.opts.endOf(ctx))
-		case <-s.node.consensus.Removed():
-			return errors.Join(s.removed(), s.end(ctx, endInterrupted))
-		case <-s.node.removed:
-			return errors.Join(s.removed(), s.end(ctx, endInterrupted))
-		case err := <-s.node.copied:
-			return errors.Join(err, s.end(ctx, endInterrupted))
+		case <-s.node.Done():
+			return errors.Join(s.node.Err(), s.end(ctx, endInterrupted))
 		case u := <-s.upgrades:
 			replaced, err := s.replace(ctx, u)
 			if replaced || s.node == nil {
@@ -271,30 +289,22 @@ func (s *server) loop(ctx context.Context) error {
 	}
 }
 
-// removed says what an operator has to know of a server that is no longer a member.
-func (s *server) removed() error {
-	return fmt.Errorf("this server has been removed from its cluster and has stopped its programs: "+
-		"to let it join again as a new one, move raft, node.json and %s out of %s", secretFile, filepath.Join(s.cfg.DataDir, internalDir))
-}
-
-// end stops taking requests, lets those under way finish and closes the node, and the programs
-// end too unless the next server is to find them. Before a shutdown they move elsewhere, as far
-// as they can in time.
-func (s *server) end(ctx context.Context, how end) error {
+// end stops taking requests, lets those under way finish and closes the node. The programs end too,
+// except in a restart. In a shutdown they first move to other nodes, as time allows.
+func (s *server) end(ctx context.Context, how endReason) error {
 	close(s.ended)
 	s.noteEnding()
-	s.tell(daemon.SdNotifyStopping)
+	s.tellManager(daemon.SdNotifyStopping)
 	if how == endShutdown {
-		s.tell(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", endLimit.Microseconds()))
+		s.tellManager(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", endLimit.Microseconds()))
 		s.opts.Logger.Info("this machine is about to be off: the programs move to other servers, or end", "at_most", moveAwayLimit)
-		if err := bounded(ctx, moveAwayLimit, s.node.moveAway); err != nil {
+		if err := within.Limit(ctx, moveAwayLimit, s.node.MoveAway); err != nil {
 			s.opts.Logger.Warn("what could not move waits for this server", "error", err)
 		}
 	}
-	s.node.api.Close()
+	s.node.EndStreams()
 	if how == endRestart {
-		s.node.leaving.Store(true)
-		if err := bounded(ctx, leaveWait, s.node.leave); err != nil {
+		if err := within.Limit(ctx, leaveWait, s.node.Leave); err != nil {
 			s.opts.Logger.Warn("the other nodes don't know that this one comes back", "error", err)
 		}
 	}
@@ -303,28 +313,27 @@ func (s *server) end(ctx context.Context, how end) error {
 		limit = drainInterrupted
 	}
 	for _, d := range s.doors {
-		_ = d.Close() // the clients of a port that nobody serves should hear so at once
+		_ = d.Close() // new clients are refused at once
 	}
-	if err := bounded(ctx, limit, func(ctx context.Context) error { return s.drain(ctx, func(*door) bool { return true }) }); err != nil {
+	if err := within.Limit(ctx, limit, func(ctx context.Context) error { return s.drain(ctx, func(*door) bool { return true }) }); err != nil {
 		s.opts.Logger.Info("connections are cut off", "error", err)
 	}
 	var errs []error
 	if how != endRestart {
-		errs = append(errs, s.stopPrograms(ctx), s.node.storage.Unmount())
-		s.node.openMetadata()
+		errs = append(errs, s.node.StopPrograms(ctx, s.opts.Hurry))
 	}
 	if how == endShutdown {
-		if err := bounded(ctx, leaveWait, s.node.gone); err != nil {
+		if err := within.Limit(ctx, leaveWait, s.node.ReportEmpty); err != nil {
 			s.opts.Logger.Info("the leader does not know that nothing runs here any more", "error", err)
 		}
 	}
-	return errors.Join(append(errs, s.node.close())...)
+	return errors.Join(append(errs, s.node.Close())...)
 }
 
 // close cuts off what is left and closes the listeners.
 func (s *server) close() {
 	for _, n := range s.past {
-		s.drop(n)
+		s.closeReleased(n)
 	}
 	for _, d := range s.doors {
 		if d.http != nil {

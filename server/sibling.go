@@ -7,15 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// asSibling starts a process as a child of this one's parent. systemd waits for the end of its
-// children only: a server that is anybody else's child when it takes over is killed as soon as it
-// was told to end, and its programs have no time to move.
+// asSibling starts a process as a child of this one's parent. systemd waits only for its own children.
+// It would kill any other successor right after SIGTERM, before the programs have moved.
 func asSibling() *syscall.SysProcAttr {
 	pidfd := -1
 	return &syscall.SysProcAttr{Cloneflags: syscall.CLONE_PARENT, PidFD: &pidfd}
 }
 
-// wait returns once the successor has ended, and how in brackets, which only its parent knows.
+// wait returns once the successor has ended. If this process is the parent, it returns the exit status
+// in brackets.
 func (s *successor) wait() string {
 	if s.cmd.SysProcAttr == nil {
 		_ = s.cmd.Wait()

@@ -3,27 +3,23 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
+
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
-// socketEvery is how often it is looked whether the admin socket is still there.
+// socketEvery is the time between two checks of the admin socket.
 const socketEvery = 2 * time.Second
 
-// spareSocket is a second name of the admin socket, by which it gets its first one back.
+// spareSocket is a hard link from which a removed admin socket is restored.
 func (s *server) spareSocket() string {
-	return filepath.Join(s.cfg.DataDir, internalDir, "spare.sock")
+	return config.Internal(s.cfg.DataDir, "spare.sock")
 }
 
 // keepSocket makes the admin socket anew when somebody has removed it, until ctx ends.
 func (s *server) keepSocket(ctx context.Context) {
-	if err := s.nameSocket(); err != nil {
-		s.opts.Logger.Debug("if the admin socket is removed, it comes back at the next start only", "error", err)
-		return
-	}
 	tick := time.NewTicker(socketEvery)
 	defer tick.Stop()
 	for {
@@ -37,7 +33,7 @@ func (s *server) keepSocket(ctx context.Context) {
 		if !s.restoreSocket() {
 			continue
 		}
-		if s.ending(ctx) { // and had removed it itself
+		if s.isEnding(ctx) { // this server removed the socket itself
 			_ = os.Remove(s.adminSocket())
 			return
 		}
@@ -45,8 +41,8 @@ func (s *server) keepSocket(ctx context.Context) {
 	}
 }
 
-// ending reports whether this server ends without a successor.
-func (s *server) ending(ctx context.Context) bool {
+// isEnding reports whether this server ends without a successor.
+func (s *server) isEnding(ctx context.Context) bool {
 	select {
 	case <-s.ended:
 		return true
@@ -55,16 +51,19 @@ func (s *server) ending(ctx context.Context) bool {
 	}
 }
 
-// nameSocket gives the present socket its second name.
-func (s *server) nameSocket() error {
-	s.restoreSocket() // one that was inherited may have been removed a moment ago
-	if err := os.Remove(s.spareSocket()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove old socket: %w", err)
+// linkSpareSocket links the spare name to the current socket.
+func (s *server) linkSpareSocket() {
+	s.restoreSocket() // an inherited socket may just have been removed
+	err := os.Remove(s.spareSocket())
+	if err == nil || errors.Is(err, fs.ErrNotExist) {
+		err = os.Link(s.adminSocket(), s.spareSocket())
 	}
-	return os.Link(s.adminSocket(), s.spareSocket())
+	if err != nil {
+		s.opts.Logger.Debug("if the admin socket is removed, it comes back at the next start only", "error", err)
+	}
 }
 
-// restoreSocket reports whether the socket had lost its first name, and has it again.
+// restoreSocket restores a removed admin socket, and reports whether it did.
 func (s *server) restoreSocket() bool {
-	return os.Link(s.spareSocket(), s.adminSocket()) == nil // which fails while there is one
+	return os.Link(s.spareSocket(), s.adminSocket()) == nil // Link fails while the socket exists
 }

@@ -8,19 +8,27 @@ import (
 	"testing"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/runtime/agent"
+	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 // TestDataThroughAPI: a server keeps an instance within its quota, takes and restores
 // snapshots of it while it is in use, and removes what it has left when that is confirmed.
 func TestDataThroughAPI(t *testing.T) {
 	dir := tempDir(t)
-	config := "[service.app]\ncommand = \"true\"\nstorage_quota_mb = 10\n[instances]\napp = [\"one\"]\n"
-	if err := os.WriteFile(filepath.Join(dir, "tenement.toml"), []byte(config), 0o600); err != nil {
+	text := "[service.app]\ncommand = \"true\"\nstorage_quota_mb = 10\n[instances]\napp = [\"one\"]\n"
+	if err := os.WriteFile(filepath.Join(dir, "tenement.toml"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	probe := openStorage(t, dir)
-	if lacks := probe.Lacks()["storage_quota"]; lacks != "" {
+	probe, err := storage.Open(storage.Config{DataDir: dir, Dir: config.Internal(dir)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	lacks := probe.Lacks()["storage_quota"]
+	if err := probe.Close(); err != nil {
+		t.Error(err)
+	}
+	if lacks != "" {
 		t.Skip(lacks)
 	}
 	s := startServer(t, dir)
@@ -76,36 +84,5 @@ func TestDataThroughAPI(t *testing.T) {
 	}
 	if _, err := os.Stat(file); probe.Unmount() == nil && err == nil && all[0].Enforced == api.QuotaByImage {
 		t.Error("an image is still mounted")
-	}
-}
-
-// TestNothingIsRemovedByAnOldState: a server that can't know the newest state does not say of data
-// that they are nobody's: somebody may have got them since.
-func TestNothingIsRemovedByAnOldState(t *testing.T) {
-	l := local{Agent: new(agent.Agent), storage: openStorage(t, tempDir(t)), node: grantingNode{moved(t), errNoLeader()}}
-	for what, call := range map[string]func() ([]api.Leftover, error){
-		"list": func() ([]api.Leftover, error) { return l.Leftovers(t.Context()) },
-		"remove": func() ([]api.Leftover, error) {
-			return l.RemoveLeftovers(t.Context(), []api.Leftover{{Path: "app/one"}})
-		},
-	} {
-		if _, err := call(); api.CodeOf(err) != api.CodeUnavailable {
-			t.Errorf("%s without a leader: %v", what, err)
-		}
-	}
-}
-
-// TestCheckQuota: what the machine lacks is named, and what works without it.
-func TestCheckQuota(t *testing.T) {
-	lacks := map[string]string{"storage_quota": "ten is not root"}
-	hard, soft := &api.Service{StorageQuota: api.MiB}, &api.Service{StorageQuota: api.MiB, StorageQuotaSoft: true}
-	able := abilities{levels: api.Isolations(), lacks: lacks}
-	err := able.check(hard)
-	want := `storage_quota: got "1MiB", want a limit that this machine can enforce (ten is not root); storage_quota_soft = true has it measured only`
-	if err == nil || err.Error() != want {
-		t.Errorf("got %v\nwant %s", err, want)
-	}
-	if err := errors.Join(able.check(soft), able.check(&api.Service{}), abilities{levels: api.Isolations()}.check(hard)); err != nil {
-		t.Error(err)
 	}
 }

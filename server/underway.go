@@ -12,20 +12,21 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/node"
 )
 
-// What is under way in a server that was replaced, a download or a WebSocket, goes on there. So
-// that its programs don't fall asleep meanwhile, and all others do, it tells its successor
-// which instances it still has requests for: a line of JSON, answered by [heard], again and again.
+// A download or a WebSocket continues in a server that was replaced. Its program must not fall asleep
+// meanwhile. So the old server keeps reporting the instances that it has requests for. Each report is
+// a line of JSON, and the successor answers [heard].
 const (
-	heard      = "heard\n"
-	tellEvery  = time.Second
-	tellAnswer = 10 * time.Second // for the answer
+	heard       = "heard\n"
+	reportEvery = time.Second
+	reportWait  = 10 * time.Second // for the answer
 )
 
-// tell reports to the successor until ctx ends. understood is called once it has answered as
-// one that listens; older ones don't, and keep all instances awake.
-func (c *control) tell(ctx context.Context, underWay func() ([]api.Ref, bool), understood func()) error {
+// reportUnderWay reports to the successor until ctx ends. It calls understood after the first answer.
+// Older successors don't answer, and keep all instances awake.
+func (c *control) reportUnderWay(ctx context.Context, underWay func() ([]api.Ref, bool), understood func()) error {
 	conn, err := c.pass(ctx, sendsReports)
 	if err != nil {
 		return err
@@ -33,11 +34,11 @@ func (c *control) tell(ctx context.Context, underWay func() ([]api.Ref, bool), u
 	defer conn.Close() //nolint:errcheck // all has been answered, or is not worth it
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	in, out := bufio.NewReaderSize(conn, 64), json.NewEncoder(conn)
-	next := time.NewTicker(tellEvery)
+	next := time.NewTicker(reportEvery)
 	defer next.Stop()
 	for first := true; ; {
 		if refs, known := underWay(); known {
-			_ = conn.SetDeadline(time.Now().Add(tellAnswer))
+			_ = conn.SetDeadline(time.Now().Add(reportWait))
 			if err := out.Encode(refs); err != nil {
 				return fmt.Errorf("tell the successor what is under way: %w", err)
 			}
@@ -57,8 +58,8 @@ func (c *control) tell(ctx context.Context, underWay func() ([]api.Ref, bool), u
 	}
 }
 
-// hear keeps what the predecessor tells on conn until it says no more.
-func (p *predecessor) hear(conn net.Conn) {
+// readReports stores the predecessor's reports until conn ends.
+func (p *predecessor) readReports(conn net.Conn) {
 	defer conn.Close() //nolint:errcheck // only read from
 	in := json.NewDecoder(conn)
 	for {
@@ -79,8 +80,8 @@ func (p *predecessor) lingers(ref api.Ref) bool {
 	return !known || slices.Contains(refs, ref)
 }
 
-// stillServes returns the instances that the predecessor, or one before it, has requests under
-// way for; known is false until it has said so.
+// stillServes returns the instances with requests under way in any earlier server. Known is false
+// before the first report.
 func (p *predecessor) stillServes() (refs []api.Ref, known bool) {
 	if p == nil {
 		return nil, true
@@ -96,8 +97,8 @@ func (p *predecessor) stillServes() (refs []api.Ref, known bool) {
 	return nil, false
 }
 
-// gone waits until the predecessor has ended.
-func (p *predecessor) gone(ctx context.Context) error {
+// awaitEnd waits until the predecessor has ended.
+func (p *predecessor) awaitEnd(ctx context.Context) error {
 	if p == nil {
 		return nil
 	}
@@ -109,24 +110,29 @@ func (p *predecessor) gone(ctx context.Context) error {
 	}
 }
 
-// elsewhere returns what reports whether requests for an instance may be under way where the next
-// node can't count them: in a server before this one, or in a node that was released for a
-// successor that failed.
-func (s *server) elsewhere() func(api.Ref) bool {
+// released is a node that only finishes its requests.
+type released interface {
+	InFlight(ref api.Ref) int
+	Close() error
+}
+
+// uncounted returns a test for requests that the next node can't count. They run in an earlier server,
+// or in a node that was released for a successor that failed.
+func (s *server) uncounted() func(api.Ref) bool {
 	past := slices.Clone(s.past)
 	return func(ref api.Ref) bool {
-		return s.before.lingers(ref) || slices.ContainsFunc(past, func(n *node) bool { return n.router.InFlight(ref) > 0 })
+		return s.before.lingers(ref) || slices.ContainsFunc(past, func(n released) bool { return n.InFlight(ref) > 0 })
 	}
 }
 
 // underWay returns the instances with requests under way in a node that was released, or elsewhere.
-func (s *server) underWay(old *node) (refs []api.Ref, known bool) {
+func (s *server) underWay(old *node.Node) (refs []api.Ref, known bool) {
 	if _, known = s.before.stillServes(); !known {
 		return nil, false
 	}
-	elsewhere := s.elsewhere()
-	for in := range old.consensus.View().Instances("") {
-		if ref := in.Ref(); old.router.InFlight(ref) > 0 || elsewhere(ref) {
+	uncounted := s.uncounted()
+	for _, ref := range old.Instances() {
+		if old.InFlight(ref) > 0 || uncounted(ref) {
 			refs = append(refs, ref)
 		}
 	}

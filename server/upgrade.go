@@ -16,6 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/server/node"
 )
 
 // upgrade is one request to be replaced; the reply comes when a successor serves, or
@@ -47,8 +49,8 @@ func (s *server) upgrade(ctx context.Context, r api.UpgradeRequest) (api.Upgrade
 	}
 }
 
-// replace starts a successor, lets it take over and lingers. It reports whether that
-// happened; when it did not, this server serves on, unless its node is nil: then it can't.
+// replace starts a successor, lets it take over and lingers. After a failure this server serves on,
+// unless s.node is nil.
 func (s *server) replace(ctx context.Context, u upgrade) (replaced bool, err error) {
 	defer func() {
 		if err != nil && !replaced {
@@ -56,30 +58,33 @@ func (s *server) replace(ctx context.Context, u upgrade) (replaced bool, err err
 			u.reply <- upgradeReply{err: api.Errorf(api.CodeFailed, "upgrade: %w", err)}
 		}
 	}()
-	next, err := s.prepare(ctx, u.request)
+	next, err := s.prepareSuccessor(ctx, u.request)
 	if err != nil {
 		return false, err
 	}
-	s.settle(ctx)
+	if err := within.Limit(ctx, runsWait, s.node.FinishRuns); err != nil {
+		s.opts.Logger.Warn("runs that outlast the hand-over are ended; 'ten jobs history --failed' lists them", "error", err)
+	}
+	s.holdRequests(ctx)
 	old := s.node
 	s.node = nil
-	old.api.Close()
-	if err := old.release(); err != nil {
+	old.EndStreams()
+	if err := old.Release(); err != nil {
 		s.opts.Logger.Warn("closing the node for the successor", "error", err)
 	}
 	s.unlock()
 	if err := next.takeOver(ctx); err != nil {
 		return false, errors.Join(err, s.takeBack(context.WithoutCancel(ctx), old))
 	}
-	s.tell("MAINPID=" + strconv.Itoa(next.pid)) // which only the main process may say
+	s.tellManager("MAINPID=" + strconv.Itoa(next.pid)) // only the main process may send this
 	s.resign()
 	u.reply <- upgradeReply{result: api.UpgradeResult{PID: next.pid, Version: next.version}}
 	s.linger(ctx, old, next)
 	return true, s.accompany(ctx, next)
 }
 
-// prepare starts a successor and returns once it has said that it is ready.
-func (s *server) prepare(ctx context.Context, r api.UpgradeRequest) (*successor, error) {
+// prepareSuccessor starts a successor and waits until it is ready.
+func (s *server) prepareSuccessor(ctx context.Context, r api.UpgradeRequest) (*successor, error) {
 	program := cmp.Or(r.Path, s.opts.Program)
 	if program == "" {
 		var err error
@@ -88,7 +93,7 @@ func (s *server) prepare(ctx context.Context, r api.UpgradeRequest) (*successor,
 		}
 	}
 	var doors []*door
-	s.relays(func(d *door) { doors = append(doors, d) })
+	s.eachRelay(func(d *door) { doors = append(doors, d) })
 	next, err := startSuccessor(program, s.opts.Args, doors, s.opts.contained)
 	if err != nil {
 		return nil, err
@@ -101,27 +106,27 @@ func (s *server) prepare(ctx context.Context, r api.UpgradeRequest) (*successor,
 	return next, nil
 }
 
-// settle holds new requests and gives the programs that requests wait for the time to
-// come up: those requests can't be passed on.
-func (s *server) settle(ctx context.Context) {
-	// While requests flow, so that one slow program does not hold up all others.
-	_ = bounded(ctx, settleWakes, s.node.proxy.Settle)
-	s.relays(func(d *door) { d.relay.hold() })
-	s.node.replaced.Store(true)
-	// And those that came between.
-	if err := bounded(ctx, settleHeld, s.node.proxy.Settle); err != nil {
+// holdRequests holds new requests, and waits for the wakes under way. A request that waits for a wake
+// can't be passed on.
+func (s *server) holdRequests(ctx context.Context) {
+	// Requests still flow during the first wait, so that one slow program does not hold up the others.
+	_ = within.Limit(ctx, wakesWait, s.node.AwaitWakes)
+	s.eachRelay(func(d *door) { d.relay.hold() })
+	s.node.HandOver()
+	// The second wait is for the wakes that began meanwhile.
+	if err := within.Limit(ctx, wakesWaitHeld, s.node.AwaitWakes); err != nil {
 		s.opts.Logger.Warn("requests still wait for programs to start, their clients have to retry", "error", err)
 	}
 }
 
-// takeBack makes this server serve again after a successor has failed. What the old
-// node's proxy has under way goes on.
-func (s *server) takeBack(ctx context.Context, old *node) error {
+// takeBack makes this server serve again after a successor has failed. Requests in the old node
+// continue.
+func (s *server) takeBack(ctx context.Context, old *node.Node) error {
 	s.past = append(s.past, old)
 	if err := s.lockDir(ctx); err != nil {
 		return err
 	}
-	n, err := openNode(ctx, s.nodeConfig(s.elsewhere()))
+	n, err := node.Open(ctx, s.nodeConfig(s.uncounted()))
 	if err != nil {
 		return fmt.Errorf("take back: %w", err)
 	}
@@ -130,15 +135,15 @@ func (s *server) takeBack(ctx context.Context, old *node) error {
 	return nil
 }
 
-// linger passes on what still arrives on old connections and waits for the requests
-// that the old node has under way, and the servers before this one; the end of ctx cuts it short.
-func (s *server) linger(ctx context.Context, old *node, next *successor) {
+// linger passes on the requests that still arrive on old connections. It waits for the old node's
+// requests and for the earlier servers, or until ctx ends.
+func (s *server) linger(ctx context.Context, old *node.Node, next *successor) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	limit := time.AfterFunc(drainUnheard, cancel)
 	defer limit.Stop()
 	s.serving.Go(func() {
-		err := next.conn.tell(ctx, func() ([]api.Ref, bool) { return s.underWay(old) }, func() { limit.Reset(drainReplaced) })
+		err := next.conn.reportUnderWay(ctx, func() ([]api.Ref, bool) { return s.underWay(old) }, func() { limit.Reset(drainReplaced) })
 		if err != nil && ctx.Err() == nil {
 			s.opts.Logger.Info("no program falls asleep while requests are under way here", "at_most", drainUnheard, "error", err)
 			limit.Reset(drainUnheard)
@@ -160,25 +165,24 @@ func (s *server) linger(ctx context.Context, old *node, next *successor) {
 		return nd.DialContext(ctx, "unix", s.adminSocket())
 	}, s.opts.Logger)
 	defer admin.close()
-	s.relays(func(d *door) {
+	s.eachRelay(func(d *door) {
 		if d.name == listenerAdmin {
 			d.relay.serve(admin)
 			return
 		}
 		d.relay.serve(web)
 	})
-	err := errors.Join(s.drain(ctx, func(d *door) bool { return d.name != listenerPassed }), s.before.gone(ctx))
-	err = errors.Join(err, s.drain(ctx, func(d *door) bool { return d.name == listenerPassed }), old.peers.port.Drain(ctx))
+	err := errors.Join(s.drain(ctx, func(d *door) bool { return d.name != listenerPassed }), s.before.awaitEnd(ctx))
+	err = errors.Join(err, s.drain(ctx, func(d *door) bool { return d.name == listenerPassed }), old.DrainPeers(ctx))
 	if err != nil {
 		s.opts.Logger.Info("connections that outlast the hand-over are cut off", "error", err)
 	}
-	s.drop(old)
+	s.closeReleased(old)
 	next.release()
 }
 
-// accompany returns when the successor ends, if this process is what others take for the server:
-// the container that ends with it, or the terminal at which it was started, and where Ctrl-C is to
-// end the server. Elsewhere it returns at once.
+// accompany waits for the successor's end if a container or a terminal takes this process for the
+// server. It passes signals on meanwhile. Elsewhere it returns at once.
 func (s *server) accompany(ctx context.Context, next *successor) error {
 	terminal := inForeground()
 	if !s.opts.contained && !terminal {
@@ -214,15 +218,15 @@ func inForeground() bool {
 	return err == nil && group == unix.Getpgrp()
 }
 
-// drop ends what a released node still had under way.
-func (s *server) drop(old *node) {
-	if err := old.close(); err != nil {
+// closeReleased ends the last requests of a released node.
+func (s *server) closeReleased(old released) {
+	if err := old.Close(); err != nil {
 		s.opts.Logger.Warn("closing the node that was replaced", "error", err)
 	}
 }
 
-// ownProgram returns the path that this process was started from, where a new version
-// will be when the file, or a link on the way, has been replaced.
+// ownProgram returns the path that this process was started from, with links unresolved. A new version
+// is installed at that path.
 func ownProgram() (string, error) {
 	p, err := exec.LookPath(os.Args[0])
 	if err == nil {

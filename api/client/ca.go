@@ -10,8 +10,8 @@ import (
 // maxCA bounds the certificates of the cluster's CA: there are two at most.
 const maxCA = 1 << 20
 
-// CA returns the certificates of the cluster's CA, as PEM: what a client has to trust to
-// use the servers' TLS ports.
+// CA returns the certificates of the cluster's CA, as PEM. A client that uses the servers' TLS
+// ports must trust them.
 func (c *Client) CA(ctx context.Context) ([]byte, error) {
 	resp, err := c.send(ctx, request{method: http.MethodGet, path: "/api/cluster/ca", again: true, accept: "application/x-pem-file"})
 	if err != nil {

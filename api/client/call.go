@@ -2,12 +2,14 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"mime"
 	"net/http"
@@ -25,7 +27,7 @@ const (
 	maxProblem = 1 << 20
 )
 
-// request is one call of the API, before it is known which endpoint takes it.
+// request is one call of the API, to whichever endpoint takes it.
 type request struct {
 	method string
 	path   string // escaped
@@ -36,18 +38,22 @@ type request struct {
 	streamSize int64
 	// ifMatch makes the call conditional on the object's revision.
 	ifMatch *uint64
-	// key is that of a PUT which only creates, by which the server knows it when it comes again.
+	// key is the Idempotency-Key of a PUT that only creates: the server recognises the request by it.
 	key string
-	// again says that doing it twice is the same as doing it once.
+	// again says that the request is idempotent: it may be sent twice.
 	again bool
-	// slow calls are answered only once something has happened.
+	// slow says that the server answers only once something has happened.
 	slow bool
-	// index, if set, is told the index that the last answer carried, a refusal too.
+	// tryTimeout, if set, takes the place of Config.TryTimeout.
+	tryTimeout time.Duration
+	// index, if set, receives the index of the last answer, even of a refusal.
 	index *uint64
-	// patient calls are tried again for as long as the context allows.
+	// patient says that the client tries again for as long as the context allows.
 	patient bool
-	// accept is the media type wanted; JSON when empty.
+	// accept is the wanted media type; JSON when empty.
 	accept string
+	// header holds further headers.
+	header http.Header
 }
 
 // do runs a call within the context's deadline, or Config.Timeout, and decodes the answer
@@ -75,10 +81,10 @@ func (c *Client) do(ctx context.Context, r request, out any) (uint64, error) {
 	return indexOf(resp), nil
 }
 
-// newest is send, but for what a node tells that has not caught up with what this client
-// has seen of another: that is asked for again, so that after a fail-over nothing that was
-// written is missing, or found as it was before. A PUT or DELETE of what such a node does
-// not know has done nothing, and is made again too.
+// newest is send with a check of the answer's age. After a fail-over the new node may not have
+// caught up with what this client has seen from another node. Newest then asks again, so that the
+// client reads its own writes. A PUT or DELETE that such a node answers with "not found" has done
+// nothing: newest repeats it too.
 func (c *Client) newest(ctx context.Context, r request) (*http.Response, error) {
 	var index uint64
 	r.index = &index
@@ -99,14 +105,14 @@ func (c *Client) newest(ctx context.Context, r request) (*http.Response, error) 
 }
 
 const (
-	maxStale   = 200 // of a cluster that was set back to an older state, that is the state
+	maxStale   = 200 // after that the old state is taken for the present one: a restore sets the index back
 	stalePause = 25 * time.Millisecond
 )
 
 type consistent struct{}
 
-// Consistent returns a context under which an object is read, or several, as the leader
-// confirms it to be: from a node that is cut off there is an error, not what it last knew.
+// Consistent returns a context for reads that the leader confirms. A node that is cut off then
+// answers with an error, not with its last known state.
 func Consistent(ctx context.Context) context.Context {
 	return context.WithValue(ctx, consistent{}, true)
 }
@@ -119,8 +125,8 @@ func indexOf(resp *http.Response) uint64 {
 	return n
 }
 
-// send returns the first good answer, trying again as often and as long as Config,
-// deadline and the kind of failure allow.
+// send returns the first good answer. It tries again as often and as long as Config, the deadline
+// and the kind of failure allow.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	body, err := encode(r.body)
 	r.again = r.again || r.ifMatch != nil && c.cfg.Persistent
@@ -133,7 +139,7 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 		if err == nil {
 			return resp, nil
 		}
-		if !r.again || !temporary(err) && !c.unsettled(err, r) || n >= c.cfg.Attempts && !r.patient && !c.persists() {
+		if !r.again || !temporary(err) && !c.outcomeUnknown(err, r) || n >= c.cfg.Attempts && !r.patient && !c.persists() {
 			return nil, err
 		}
 		wait := c.backoff(n, err)
@@ -151,14 +157,14 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	}
 }
 
-// persists reports whether a call goes on after Config.Attempts: not while there is no
-// sign that there is a server at all.
+// persists reports whether calls go on after Config.Attempts. They don't before any server has
+// answered anything.
 func (c *Client) persists() bool { return c.cfg.Persistent && c.answered.Load() }
 
 // round offers the request to each endpoint, the current one first, until one takes it.
 func (c *Client) round(ctx context.Context, r request, body []byte) (*http.Response, error) {
 	first := c.current.Load()
-	var err, telling error // the latter from a server that is there: why nobody can
+	var err, telling error // telling is the first error that a server answered: it says why none can
 	for i := range int64(len(c.endpoints)) {
 		n := (first + i) % int64(len(c.endpoints))
 		var resp *http.Response
@@ -183,7 +189,7 @@ func (c *Client) round(ctx context.Context, r request, body []byte) (*http.Respo
 	return nil, err
 }
 
-// try sends the request to one endpoint, if that is of the cluster it should be of.
+// try sends the request to one endpoint, once that has proved to be of Config.ClusterID.
 func (c *Client) try(ctx context.Context, e *endpoint, r request, body []byte) (*http.Response, error) {
 	if c.cfg.ClusterID != "" && !e.ours.Load() {
 		resp, err := c.ask(ctx, e, request{method: http.MethodGet, path: "/api/cluster"}, nil)
@@ -226,7 +232,7 @@ func (c *Client) ask(ctx context.Context, e *endpoint, r request, body []byte) (
 	if err != nil {
 		var ue *url.Error
 		if errors.As(err, &ue) {
-			err = ue.Err // the URL is told by the endpoint; its query may be private
+			err = ue.Err // without the URL: the endpoint names it, and its query may be private
 		}
 		return nil, &UnreachableError{Endpoint: e.name, Err: err, sent: sent}
 	}
@@ -251,9 +257,9 @@ func (c *Client) ask(ctx context.Context, e *endpoint, r request, body []byte) (
 	return whole(e, resp)
 }
 
-// strange reports whether an answer is not of the API but of something else at that address: a
-// balancer without a server behind it, another program. What that does not know is not gone, and
-// what it accepts is not done.
+// strange reports whether an answer comes from something else than the API: from a balancer without
+// a server behind it, or from another program. Its 404 does not mean that an object is gone, nor
+// its 200 that something is done.
 func strange(resp *http.Response, r request) bool {
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	if resp.StatusCode == http.StatusNotFound {
@@ -262,12 +268,13 @@ func strange(resp *http.Response, r request) bool {
 	return resp.StatusCode < 300 && r.accept == "" && kind == "text/html"
 }
 
-// statusText is the status in words, which servers need not send.
+// statusText returns the status with its usual words: servers need not send them.
 func statusText(resp *http.Response) string {
 	return strings.TrimSpace(strconv.Itoa(resp.StatusCode) + " " + http.StatusText(resp.StatusCode))
 }
 
-// whole reads the answer: one that breaks off is none, and the call may be made again.
+// whole reads the whole answer. An answer that breaks off counts as unreachable, so that the client
+// can try again.
 func whole(e *endpoint, resp *http.Response) (*http.Response, error) {
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	_ = resp.Body.Close()
@@ -281,10 +288,11 @@ func whole(e *endpoint, resp *http.Response) (*http.Response, error) {
 // bounded sends the request within Config.TryTimeout, which also bounds the reading of
 // the answer.
 func (c *Client) bounded(ctx context.Context, e *endpoint, req *http.Request, r request) (*http.Response, error) {
-	if c.cfg.TryTimeout <= 0 || r.patient || r.slow || r.stream != nil || r.accept != "" {
+	timeout := cmp.Or(r.tryTimeout, c.cfg.TryTimeout)
+	if timeout <= 0 || r.patient || r.slow || r.stream != nil || r.accept != "" {
 		return e.http.Do(req)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.TryTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	resp, err := e.http.Do(req.WithContext(ctx))
 	if err != nil {
 		cancel()
@@ -307,12 +315,15 @@ func (b bodyUntil) Close() error {
 }
 
 func (c *Client) setHeaders(req *http.Request, r request, hasBody bool) {
+	maps.Copy(req.Header, r.header)
 	req.Header.Set("User-Agent", c.cfg.UserAgent)
 	req.Header.Set("Accept", "application/json")
 	if r.accept != "" {
 		req.Header.Set("Accept", r.accept)
 	}
-	if hasBody {
+	if _, ok := r.body.(binary); ok {
+		req.Header.Set("Content-Type", mediaBinary)
+	} else if hasBody {
 		req.Header.Set("Content-Type", "application/json")
 	}
 	if c.cfg.Token != "" {
@@ -330,11 +341,14 @@ func encode(body any) ([]byte, error) {
 	if body == nil {
 		return nil, nil
 	}
+	if b, ok := body.(binary); ok {
+		return b, nil
+	}
 	return json.Marshal(body)
 }
 
-// movesOn reports whether the next endpoint should be asked at once: the request surely
-// did nothing, or doing it twice is harmless.
+// movesOn reports whether to ask the next endpoint at once: the request has certainly done nothing,
+// or it is harmless to send it twice.
 func movesOn(err error, again bool) bool {
 	if un, ok := errors.AsType[*UnreachableError](err); ok {
 		return again || !un.sent
@@ -342,7 +356,7 @@ func movesOn(err error, again bool) bool {
 	return again && api.CodeOf(err) == api.CodeUnavailable
 }
 
-// unread reports whether nothing of the request's body was read: there was no connection.
+// unread reports whether the request's body is still whole, because there was no connection.
 func unread(err error) bool {
 	un, ok := errors.AsType[*UnreachableError](err)
 	return ok && !un.sent
@@ -357,15 +371,15 @@ func temporary(err error) bool {
 	return code == api.CodeUnavailable || code == api.CodeTooManyRequests
 }
 
-// unsettled reports whether err says that nobody knows what became of the request, which
-// then is made again. The answer of a call that waits on the server may just be that what
-// it waits for takes longer.
-func (c *Client) unsettled(err error, r request) bool {
+// outcomeUnknown reports whether err says that nobody knows what became of the request. It is then
+// made again. For a slow call the same error may only say that what it waits for takes longer: a
+// persistent client alone repeats that.
+func (c *Client) outcomeUnknown(err error, r request) bool {
 	return api.CodeOf(err) == api.CodeTimeout && (!r.slow || c.cfg.Persistent)
 }
 
-// backoff returns how long to wait after the nth failure: what the server asked for, or
-// an exponential wait of which the upper half is random, so that clients spread.
+// backoff returns how long to wait after the nth failure: as long as the server asked for, else an
+// exponential wait. The upper half of that is random, so that clients spread.
 func (c *Client) backoff(n int, err error) time.Duration {
 	if e, ok := errors.AsType[*api.Error](err); ok && e.RetryAfter > 0 {
 		return e.RetryAfter.Std()
@@ -379,7 +393,7 @@ func (c *Client) backoff(n int, err error) time.Duration {
 
 // problem turns a refusing answer into an *api.Error, whoever wrote it.
 func problem(e *endpoint, resp *http.Response) *api.Error {
-	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblem)) // what could be read is told
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxProblem)) // on an error the part that was read
 	out := &api.Error{Code: codeOfStatus(resp.StatusCode)}
 	kind, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
 	var p api.Problem
@@ -412,7 +426,7 @@ func retryAfter(h http.Header) api.Duration {
 	if err != nil {
 		return 0
 	}
-	// Measured by the server's own clock where it tells the time, so that ours may be off.
+	// By the server's own clock if it sends the time: this machine's may be wrong.
 	now, err := http.ParseTime(h.Get("Date"))
 	if err != nil {
 		now = time.Now()

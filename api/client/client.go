@@ -1,12 +1,13 @@
-// Package client is the typed client of tenement's HTTP API, as the command line and the
-// Terraform provider use it: several endpoints with fail-over, retries inside the
-// caller's deadline, long-poll waits, and streams that reconnect where they were cut.
+// Package client is the typed client of tenement's HTTP API, for the command line and the Terraform
+// provider. It fails over between several endpoints, tries again within the caller's deadline,
+// waits by long polls, and reconnects streams where they broke.
 //
-// Errors that the API answers are *api.Error; a server that can't be reached is
-// *UnreachableError; a context that ends is its own error.
+// An error that the API answers is an *api.Error. If no server answers, the error is an
+// *UnreachableError. If the context ends, it is the context's error.
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -34,73 +35,66 @@ const (
 
 // Config describes the servers to talk to and how patient to be.
 type Config struct {
-	// Endpoints are "http://host:port", "https://host:port" or "unix:///path/ten.sock",
-	// the preferred first. The client stays with the one that answered last.
+	// Endpoints are "http://host:port", "https://host:port" or "unix:///path/ten.sock". The client
+	// begins with the first and stays with the one that answered last.
 	Endpoints []string
 	// Token is sent as a bearer token, unless empty.
 	Token     string
 	UserAgent string
 
-	// Timeout bounds a call whose context has no deadline. Streams are not bounded.
+	// Timeout bounds a call whose context has no deadline. It does not bound streams.
 	Timeout time.Duration
-	// Attempts is how often an idempotent call is tried before its error is returned.
+	// Attempts is how often the client tries an idempotent call before it returns the error.
 	Attempts int
-	// Backoff is the wait after the first failure; it doubles up to MaxBackoff. A
-	// Retry-After of the server is obeyed; one beyond the deadline ends the call at once.
+	// Backoff is the wait after the first failure. It doubles up to MaxBackoff. A Retry-After of
+	// the server takes its place. If that is beyond the deadline, the call ends at once.
 	Backoff, MaxBackoff time.Duration
 	DialTimeout         time.Duration
-	// TryTimeout bounds what one endpoint may take for one answer, streams and blocking
-	// queries excepted, after which the next is asked; zero leaves it to the call's bound.
+	// TryTimeout bounds how long one endpoint may take for one answer. Then the client asks the
+	// next one. It does not bound streams and blocking queries. Zero leaves it to the call's own
+	// bound.
 	TryTimeout time.Duration
-	// Persistent calls go on for as long as their deadline allows, once a server has
-	// answered anything at all; so do conditional writes. A CodeStaleRevision may then be
-	// the trace of an earlier try of the same write: the caller compares.
+	// Persistent makes calls go on for as long as their deadline allows, once any server has
+	// answered anything. This includes conditional writes. A CodeStaleRevision may then come from
+	// an earlier try of the same write: the caller must compare.
 	Persistent bool
-	// LeaderPatience, if set, is how long a call is tried again while the cluster has no leader;
-	// then it ends with a [LeaderlessError]. An election takes a few seconds.
+	// LeaderPatience, if set, is how long the client tries a call again while the cluster has no
+	// leader. Then the call ends with a [LeaderlessError]. An election takes a few seconds.
 	LeaderPatience time.Duration
-	// ClusterID, if set, is the id of the cluster that every endpoint has to be of. One that is
-	// of another cluster is asked for nothing but that.
+	// ClusterID, if set, is the id of the cluster that every endpoint must belong to. The client
+	// asks each endpoint for its cluster first, and an endpoint of another cluster for nothing
+	// else.
 	ClusterID string
-	// CA, in PEM, is what the certificates of https endpoints are checked against; empty:
-	// what the system trusts.
+	// CA, in PEM, must have signed the certificates of https endpoints. Without it the system's CAs
+	// count.
 	CA []byte
 
-	// Notify, if set, is told of every failure that will be tried again, and when. It may
-	// be called from several goroutines.
+	// Notify, if set, is called after every failure with the time until the next try. Several
+	// goroutines may call it at once.
 	Notify func(err error, in time.Duration)
 }
 
 func (c *Config) setDefaults() {
-	def := func(d *time.Duration, v time.Duration) {
-		if *d <= 0 {
-			*d = v
-		}
-	}
-	def(&c.Timeout, DefaultTimeout)
-	def(&c.Backoff, DefaultBackoff)
-	def(&c.MaxBackoff, DefaultMaxBackoff)
-	def(&c.DialTimeout, DefaultDialTimeout)
-	if c.Attempts <= 0 {
-		c.Attempts = DefaultAttempts
-	}
-	if c.UserAgent == "" {
-		c.UserAgent = "tenement-client"
-	}
+	c.Timeout = cmp.Or(max(c.Timeout, 0), DefaultTimeout)
+	c.Backoff = cmp.Or(max(c.Backoff, 0), DefaultBackoff)
+	c.MaxBackoff = cmp.Or(max(c.MaxBackoff, 0), DefaultMaxBackoff)
+	c.DialTimeout = cmp.Or(max(c.DialTimeout, 0), DefaultDialTimeout)
+	c.Attempts = cmp.Or(max(c.Attempts, 0), DefaultAttempts)
+	c.UserAgent = cmp.Or(c.UserAgent, "tenement-client")
 	if c.Notify == nil {
 		c.Notify = func(error, time.Duration) {}
 	}
 }
 
-// Client talks to one cluster. Its methods may be called from several goroutines.
+// Client talks to one cluster. Several goroutines may call its methods.
 type Client struct {
 	cfg       Config
 	endpoints []*endpoint
 	current   atomic.Int64 // the endpoint that answered last
 	index     atomic.Uint64
-	answered  atomic.Bool // by any endpoint, with anything
+	answered  atomic.Bool // some endpoint has answered something
 	stale     atomic.Pointer[time.Time]
-	lost      atomic.Pointer[time.Time] // since when there is no leader, once a call was given up for that
+	lost      atomic.Pointer[time.Time] // since when there is no leader, if a call has ended for that reason
 	following following
 	sleep     func(context.Context, time.Duration) error
 }
@@ -109,7 +103,7 @@ type endpoint struct {
 	name string   // as it was configured, for messages
 	base *url.URL // what request paths are joined to
 	http *http.Client
-	ours atomic.Bool // it has said that it is of Config.ClusterID
+	ours atomic.Bool // it belongs to Config.ClusterID
 }
 
 // New returns a client. It connects at the first call, not here.
@@ -168,12 +162,12 @@ func newEndpoint(name string, cfg Config) (*endpoint, error) {
 	}
 	return &endpoint{name: name, base: u, http: &http.Client{
 		Transport: transport,
-		// A redirect is an answer like any other: following it would hand the token on.
+		// A redirect is no exception: to follow it would send the token elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
 }
 
-// trusted returns the TLS settings for a CA; nil, which is the system's, for none.
+// trusted returns the TLS settings that trust a CA; nil, for the system's CAs, without one.
 func trusted(ca []byte) (*tls.Config, error) {
 	if len(ca) == 0 {
 		return nil, nil
@@ -185,7 +179,7 @@ func trusted(ca []byte) (*tls.Config, error) {
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}, nil
 }
 
-// Close frees the idle connections. Calls under way go on.
+// Close closes the idle connections. Running calls go on.
 func (c *Client) Close() {
 	c.following.end(true)
 	for _, e := range c.endpoints {
@@ -196,12 +190,12 @@ func (c *Client) Close() {
 // Endpoint returns the endpoint that answered last, or the first.
 func (c *Client) Endpoint() string { return c.endpoints[c.current.Load()].name }
 
-// Index returns the highest Raft index that any answer carried: what this client has
-// written or read is visible on a node that has applied it.
+// Index returns the highest Raft index of all answers. A node that has applied it shows everything
+// that this client has written or read.
 func (c *Client) Index() uint64 { return c.index.Load() }
 
-// Stale reports whether the last answer came from a server that has lost the leader, and so may
-// be old; asOf is since when that server has heard of no change, zero if it does not say.
+// Stale reports whether the last answer may be old, because its server has lost the leader. AsOf is
+// when that server last heard of a change; zero if it does not say.
 func (c *Client) Stale() (asOf time.Time, stale bool) {
 	if t := c.stale.Load(); t != nil {
 		return *t, true
@@ -227,8 +221,8 @@ func (c *Client) sawIndex(n uint64) {
 	}
 }
 
-// UnreachableError says that no server answered: the request was not received, or the
-// connection broke before the answer.
+// UnreachableError says that no server answered: the request did not arrive, or the connection
+// broke before the answer.
 type UnreachableError struct {
 	Endpoint string
 	Err      error

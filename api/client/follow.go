@@ -8,9 +8,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// following is one stream of events for all that wait: an apply of a thousand instances
-// is ten at a time, and each that asked again after every change would be told of all the
-// others' changes.
+// following is one stream of events for all callers of Follow. Terraform waits for ten instances at
+// a time: if each waiter polled by itself, every change of one would answer the polls of all.
 type following struct {
 	mu      sync.Mutex
 	waiters map[*waiter]struct{}
@@ -26,18 +25,18 @@ type waiter struct {
 }
 
 const (
-	// lingers is how long the stream stays open for the next who waits.
+	// lingers is how long the stream stays open without a waiter.
 	lingers = 2 * time.Second
-	// recheckEvery is how often what is waited for is read anyhow, should a stream hang.
+	// recheckEvery is how often a waiter looks again without an event: the stream may hang.
 	recheckEvery = 10 * time.Second
 )
 
-// Follow calls look, which reads how things are, and then see for every event of an
-// instance that is wanted, or of a service, which is a Ref without ID, until one of them
-// says that it is done or fails. Where events were missed it looks again.
+// Follow waits until look or see returns true or an error. It calls look first, which reads the
+// present state, and then see for each event of a wanted instance or service. The Ref of a service
+// has no ID. After missed events it calls look again.
 func (c *Client) Follow(ctx context.Context, wants func(api.Ref) bool, look func(context.Context) (bool, error), see func(api.Event) (bool, error)) error {
 	w := &waiter{wants: wants, wake: make(chan struct{}, 1)}
-	c.join(w) //nolint:contextcheck // the stream outlives whoever was first to wait
+	c.join(w) //nolint:contextcheck // the stream outlives the first waiter
 	defer c.leave(w)
 	ticker := time.NewTicker(recheckEvery)
 	defer ticker.Stop()
@@ -99,7 +98,7 @@ func (c *Client) leave(w *waiter) {
 	}
 }
 
-// end stops the stream, unless somebody waits for what it brings.
+// end stops the stream, unless somebody waits. With anyhow it always does.
 func (f *following) end(anyhow bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -109,8 +108,8 @@ func (f *following) end(anyhow bool) {
 	}
 }
 
-// stream hands events out until it is stopped, or until there is no stream to be had:
-// then those who wait read by themselves, and the next who comes tries again.
+// stream delivers events until it is stopped. If the stream breaks for good, the waiters poll by
+// themselves, and the next one opens a new stream.
 func (c *Client) stream(ctx context.Context, after uint64) {
 	f := &c.following
 	for e, err := range c.Events(ctx, after) {

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"net/http"
 	"strings"
 	"time"
 
@@ -13,12 +12,12 @@ import (
 // leaderAsk bounds asking whether there is a leader.
 const leaderAsk = 5 * time.Second
 
-// LeaderlessError says that a call was given up since the cluster has had no leader for
-// [Config.LeaderPatience], and what ends that.
+// LeaderlessError says that the client gave a call up, because the cluster has had no leader for
+// [Config.LeaderPatience], and what to do about it.
 type LeaderlessError struct {
 	// Reason is what [api.ClusterStatus.Problems] says of the cluster.
 	Reason string
-	// Missing are the nodes that the server which answered does not reach, by name.
+	// Missing are the names of the nodes that the answering server does not reach.
 	Missing []string
 	err     error
 }
@@ -34,9 +33,9 @@ func (e *LeaderlessError) Error() string {
 // Unwrap returns the server's refusal.
 func (e *LeaderlessError) Unwrap() error { return e.err }
 
-// leaderless returns why a call that was refused, and tried again for so long, is not tried any
-// more; nil if it may still succeed. Once a call was given up so are others at once, until the
-// cluster has had a leader again.
+// leaderless returns the error that ends a refused call, after the client has tried it again for so
+// long; nil if the call may still succeed. After the first such call the client gives up others at
+// once, until the cluster has a leader again.
 func (c *Client) leaderless(ctx context.Context, refused error, waited time.Duration) error {
 	known, late := c.lost.Load(), waited >= c.cfg.LeaderPatience
 	if c.cfg.LeaderPatience <= 0 || api.CodeOf(refused) != api.CodeUnavailable || !late && known == nil {
@@ -44,7 +43,7 @@ func (c *Client) leaderless(ctx context.Context, refused error, waited time.Dura
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderAsk)
 	defer cancel()
-	resp, err := c.round(ctx, request{method: http.MethodGet, path: "/api/cluster", again: true}, nil)
+	resp, err := c.round(ctx, read("/api/cluster"), nil)
 	if err != nil {
 		return nil
 	}
@@ -58,7 +57,7 @@ func (c *Client) leaderless(ctx context.Context, refused error, waited time.Dura
 		return nil
 	}
 	if !late && !known.Equal(s.AsOf) {
-		return nil // there was one in between
+		return nil // there was a leader in between
 	}
 	c.lost.Store(&s.AsOf)
 	out := &LeaderlessError{err: refused}

@@ -6,18 +6,19 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
 // Services lists every service, by name.
 func (c *Client) Services(ctx context.Context) ([]*api.Service, error) {
-	return list[api.Service](ctx, c, request{method: http.MethodGet, path: "/api/services", again: true})
+	return list[api.Service](ctx, c, read("/api/services"))
 }
 
 // RollingServices lists the services that have a [api.Rollout], by name. Older servers refuse it.
 func (c *Client) RollingServices(ctx context.Context) ([]*api.Service, error) {
-	return list[api.Service](ctx, c, request{method: http.MethodGet, path: "/api/services", query: flagged("rolling", true), again: true})
+	return list[api.Service](ctx, c, read("/api/services", "rolling", "true"))
 }
 
 // Service returns one service.
@@ -30,35 +31,21 @@ func (c *Client) Service(ctx context.Context, name string) (*api.Service, error)
 func (c *Client) PutService(ctx context.Context, s *api.Service, ifMatch *uint64) (*api.Service, error) {
 	body := *s
 	body.Rollout = nil // what was read can be put, to an older server as well
-	r := request{method: http.MethodPut, path: "/api/services/" + url.PathEscape(s.Name), body: &body, ifMatch: ifMatch, again: ifMatch == nil}
-	return call[api.Service](ctx, c, r)
+	return put[api.Service](ctx, c, "/api/services/"+url.PathEscape(s.Name), &body, ifMatch)
 }
 
-// WaitRollout returns once a service has no rollout any more, and an error with CodeFailed
-// when that halts. Say is told how far it is.
+// WaitRollout waits for the rollout that a service has now, and returns its [Outcome.Err]. It knows
+// nothing of one that has ended already: [Client.FollowRollout] does.
 func (c *Client) WaitRollout(ctx context.Context, name string, say func(*api.Rollout)) error {
-	judge := func(s *api.Service) (bool, error) {
-		if s == nil {
-			return false, api.Errorf(api.CodeConflict, "service %s was removed meanwhile", name)
-		}
-		if s.Rollout == nil {
-			return true, nil
-		}
-		say(s.Rollout)
-		if why := s.Halted(); why != "" {
-			return false, api.Errorf(api.CodeFailed, "%s", why)
-		}
-		return false, nil
+	s, err := c.Service(ctx, name)
+	if err != nil {
+		return err
 	}
-	return c.Follow(ctx, func(ref api.Ref) bool { return ref == api.Ref{Service: name} },
-		func(ctx context.Context) (bool, error) {
-			s, err := c.Service(ctx, name)
-			if err != nil && api.CodeOf(err) != api.CodeNotFound {
-				return false, err
-			}
-			return judge(s)
-		},
-		func(e api.Event) (bool, error) { return judge(e.Service) })
+	o, err := c.FollowRollout(ctx, s, say)
+	if err != nil {
+		return err
+	}
+	return o.Err()
 }
 
 // DeleteService removes a service and its instances.
@@ -74,17 +61,7 @@ type InstanceQuery struct {
 }
 
 func (q InstanceQuery) request() request {
-	v := url.Values{}
-	if q.Service != "" {
-		v.Set("service", q.Service)
-	}
-	if q.Node != "" {
-		v.Set("node", q.Node)
-	}
-	if q.Live {
-		v.Set("live", "true")
-	}
-	return request{method: http.MethodGet, path: "/api/instances", query: v, again: true}
+	return read("/api/instances", "service", q.Service, "node", q.Node, "live", ifTrue(q.Live))
 }
 
 // Instances lists instances, by name.
@@ -99,8 +76,7 @@ func (c *Client) Instance(ctx context.Context, ref api.Ref) (*api.Instance, erro
 
 // PutInstance creates or replaces what users write of an instance: Desired and Weight.
 func (c *Client) PutInstance(ctx context.Context, i *api.Instance, ifMatch *uint64) (*api.Instance, error) {
-	r := request{method: http.MethodPut, path: instancePath(i.Ref(), ""), body: i, ifMatch: ifMatch, again: ifMatch == nil}
-	return call[api.Instance](ctx, c, r)
+	return put[api.Instance](ctx, c, instancePath(i.Ref(), ""), i, ifMatch)
 }
 
 // Spawn creates an instance, or starts one that exists, and returns once it accepts
@@ -110,8 +86,8 @@ func (c *Client) Spawn(ctx context.Context, ref api.Ref) (*api.Instance, error) 
 	return call[api.Instance](ctx, c, request{method: http.MethodPost, path: "/api/instances/spawn", body: body, again: true, slow: true})
 }
 
-// SpawnFresh creates an instance that starts without the data which an earlier one of its name has
-// left, and returns once it accepts connections.
+// SpawnFresh creates an instance that starts without the data of an earlier one of its name. It
+// returns once the instance accepts connections.
 func (c *Client) SpawnFresh(ctx context.Context, ref api.Ref) (*api.Instance, error) {
 	body := api.SpawnRequest{Process: ref.Service, ID: ref.ID, Fresh: true}
 	return call[api.Instance](ctx, c, request{method: http.MethodPost, path: "/api/instances/spawn", body: body, slow: true})
@@ -120,31 +96,28 @@ func (c *Client) SpawnFresh(ctx context.Context, ref api.Ref) (*api.Instance, er
 // Stop puts an instance to sleep and takes it out of weighted traffic; with hold it stays
 // down until somebody starts it. It returns once the program has ended or had its time.
 func (c *Client) Stop(ctx context.Context, ref api.Ref, hold bool) (*api.Instance, error) {
-	v := url.Values{}
-	if hold {
-		v.Set("hold", "true")
-	}
-	return call[api.Instance](ctx, c, request{method: http.MethodDelete, path: instancePath(ref, ""), query: v, again: true, slow: true})
+	r := request{method: http.MethodDelete, path: instancePath(ref, ""), query: queryOf("hold", ifTrue(hold)), again: true, slow: true}
+	return call[api.Instance](ctx, c, r)
 }
 
-// Purge removes an instance. One that a stored route leads to serves it until none does, for
+// Purge removes an instance. If a stored route leads to it, it serves until none does, for
 // [api.RetiredFor] at most; see [Now].
 func (c *Client) Purge(ctx context.Context, ref api.Ref) error {
 	return c.DeleteInstance(ctx, ref, nil)
 }
 
 // PurgeData removes an instance at once, with its data and snapshots on every node, for good. It
-// does the same for what an instance has left that was removed.
+// also removes the data of an instance that is gone.
 func (c *Client) PurgeData(ctx context.Context, ref api.Ref) error {
-	v := url.Values{"purge": {"true"}, "data": {"true"}}
-	_, err := c.do(ctx, request{method: http.MethodDelete, path: instancePath(ref, ""), query: v, slow: true}, nil)
+	r := request{method: http.MethodDelete, path: instancePath(ref, ""), query: queryOf("purge", "true", "data", "true"), slow: true}
+	_, err := c.do(ctx, r, nil)
 	return err
 }
 
 // DeleteInstance is Purge; with ifMatch it fails with CodeStaleRevision unless that is
 // the current revision.
 func (c *Client) DeleteInstance(ctx context.Context, ref api.Ref, ifMatch *uint64) error {
-	return c.end(ctx, instancePath(ref, ""), url.Values{"purge": {"true"}}, ifMatch)
+	return c.end(ctx, instancePath(ref, ""), queryOf("purge", "true"), ifMatch)
 }
 
 type now struct{}
@@ -153,14 +126,14 @@ type now struct{}
 // route still leads to it.
 func Now(ctx context.Context) context.Context { return context.WithValue(ctx, now{}, true) }
 
-// end removes something that has programs.
+// end removes an instance or a fleet.
 func (c *Client) end(ctx context.Context, path string, query url.Values, ifMatch *uint64) error {
 	if ctx.Value(now{}) == nil {
 		return c.remove(ctx, path, query, ifMatch)
 	}
-	at := url.Values{"now": {"true"}}
-	maps.Copy(at, query)
-	err := c.remove(ctx, path, at, ifMatch)
+	atOnce := url.Values{"now": {"true"}}
+	maps.Copy(atOnce, query)
+	err := c.remove(ctx, path, atOnce, ifMatch)
 	if e, ok := errors.AsType[*api.Error](err); ok && len(e.Fields) == 1 && e.Fields[0].Field == "now" {
 		return c.remove(ctx, path, query, ifMatch) // an older server knows no other way
 	}
@@ -178,12 +151,12 @@ func (c *Client) SetWeight(ctx context.Context, ref api.Ref, weight int) (*api.I
 	return call[api.Instance](ctx, c, r)
 }
 
-// InstanceHealth tells how an instance does.
+// InstanceHealth returns the health of an instance.
 func (c *Client) InstanceHealth(ctx context.Context, ref api.Ref) (*api.Health, error) {
 	return get[api.Health](ctx, c, instancePath(ref, "/health"))
 }
 
-// Storage tells what an instance keeps on disk.
+// Storage returns what an instance keeps on disk.
 func (c *Client) Storage(ctx context.Context, ref api.Ref) (*api.Storage, error) {
 	return get[api.Storage](ctx, c, instancePath(ref, "/storage"))
 }
@@ -200,20 +173,18 @@ func (c *Client) Route(ctx context.Context, r api.RouteRequest) (*api.RouteResul
 
 // Tokens lists the tokens, without their hashes.
 func (c *Client) Tokens(ctx context.Context) ([]*api.Token, error) {
-	return list[api.Token](ctx, c, request{method: http.MethodGet, path: "/api/tokens", again: true})
+	return list[api.Token](ctx, c, read("/api/tokens"))
 }
 
-// CreateToken makes a token. Its secret is in the answer and nowhere else.
+// CreateToken makes a token. No other answer has its secret.
 func (c *Client) CreateToken(ctx context.Context, t api.TokenRequest) (*api.CreatedToken, error) {
 	return call[api.CreatedToken](ctx, c, request{method: http.MethodPost, path: "/api/tokens", body: t})
 }
 
-// PutToken makes a token of a secret that the server is not told, or changes one; it may
-// be repeated. With ifMatch it fails with CodeStaleRevision unless that is the current
-// revision.
+// PutToken changes a token, or makes one of a secret that the server does not learn. It may be
+// repeated. With ifMatch it fails with CodeStaleRevision unless that is the current revision.
 func (c *Client) PutToken(ctx context.Context, id string, t api.TokenPut, ifMatch *uint64) (*api.Token, error) {
-	r := request{method: http.MethodPut, path: "/api/tokens/" + url.PathEscape(id), body: t, ifMatch: ifMatch, again: ifMatch == nil}
-	return call[api.Token](ctx, c, r)
+	return put[api.Token](ctx, c, "/api/tokens/"+url.PathEscape(id), t, ifMatch)
 }
 
 // DeleteToken revokes a token.
@@ -241,8 +212,31 @@ func (c *Client) Upgrade(ctx context.Context, u api.UpgradeRequest) (*api.Upgrad
 	return call[api.UpgradeResult](ctx, c, request{method: http.MethodPost, path: "/api/upgrade", body: u, slow: true})
 }
 
+// read is a request for what is at a path, with a query of pairs as [queryOf] takes them.
+func read(path string, pairs ...string) request {
+	return request{method: http.MethodGet, path: path, query: queryOf(pairs...), again: true}
+}
+
+// queryOf makes a query of names and their values. A name without a value is left out.
+func queryOf(pairs ...string) url.Values {
+	v := url.Values{}
+	for pair := range slices.Chunk(pairs, 2) {
+		if pair[1] != "" {
+			v.Set(pair[0], pair[1])
+		}
+	}
+	return v
+}
+
+func ifTrue(is bool) string {
+	if is {
+		return "true"
+	}
+	return ""
+}
+
 func get[T any](ctx context.Context, c *Client, path string) (*T, error) {
-	return call[T](ctx, c, request{method: http.MethodGet, path: path, again: true})
+	return call[T](ctx, c, read(path))
 }
 
 func call[T any](ctx context.Context, c *Client, r request) (*T, error) {
@@ -251,6 +245,11 @@ func call[T any](ctx context.Context, c *Client, r request) (*T, error) {
 		return nil, err
 	}
 	return out, nil
+}
+
+// put creates or replaces what is at a path. Without ifMatch it may be done again.
+func put[T any](ctx context.Context, c *Client, path string, body any, ifMatch *uint64) (*T, error) {
+	return call[T](ctx, c, request{method: http.MethodPut, path: path, body: body, ifMatch: ifMatch, again: ifMatch == nil})
 }
 
 func list[T any](ctx context.Context, c *Client, r request) ([]*T, error) {

@@ -19,8 +19,7 @@ type sseEvent struct {
 	Data []byte
 }
 
-// sseReader reads a text/event-stream as the HTML standard describes it, but for the
-// retry field, which is ignored.
+// sseReader reads a text/event-stream as the HTML standard describes it, but ignores the field retry.
 type sseReader struct {
 	r  *bufio.Reader
 	id string
@@ -28,8 +27,8 @@ type sseReader struct {
 
 func newSSEReader(r io.Reader) *sseReader { return &sseReader{r: bufio.NewReaderSize(r, 16<<10)} }
 
-// next returns the next event. An event that the end of the stream cuts off is dropped,
-// as is one without data, whose id is still remembered.
+// next returns the next event. It drops an event that the end of the stream cuts off. It also drops
+// an event without data, but remembers its id.
 func (s *sseReader) next() (sseEvent, error) {
 	var (
 		name    string

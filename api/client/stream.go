@@ -8,43 +8,33 @@ import (
 	"io"
 	"iter"
 	"net/http"
-	"net/url"
 	"strconv"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-func logQuery(q api.LogQuery) url.Values {
-	v := url.Values{}
-	set := func(key, value string) {
-		if value != "" {
-			v.Set(key, value)
-		}
-	}
-	set("process", q.Service)
-	set("id", q.Instance)
-	set("level", string(q.Level))
-	set("search", q.Search)
+func readLogs(path string, q api.LogQuery) request {
+	limit, after := "", ""
 	if q.Limit > 0 {
-		v.Set("limit", strconv.Itoa(q.Limit))
+		limit = strconv.Itoa(q.Limit)
 	}
 	if q.After > 0 {
-		v.Set("after", strconv.FormatUint(q.After, 10))
+		after = strconv.FormatUint(q.After, 10)
 	}
-	return v
+	return read(path, "process", q.Service, "id", q.Instance, "level", string(q.Level), "search", q.Search, "limit", limit, "after", after)
 }
 
 // Logs returns the newest entries that match, oldest first.
 func (c *Client) Logs(ctx context.Context, q api.LogQuery) ([]api.LogEntry, error) {
 	var out []api.LogEntry
-	_, err := c.do(ctx, request{method: http.MethodGet, path: "/api/logs", query: logQuery(q), again: true}, &out)
+	_, err := c.do(ctx, readLogs("/api/logs", q), &out)
 	return out, err
 }
 
-// FollowLogs yields the entries that match and come after those that [Client.Logs] has
-// answered to the same query, until the context ends, each once: a connection that breaks is
-// made again where it was cut. Its last yield is the error that ended it.
+// FollowLogs yields each new entry that matches once, until the context ends. After is what
+// [Client.Logs] has returned for the same query. A broken connection is made again where it broke.
+// The last yield is the error that ended it.
 func (c *Client) FollowLogs(ctx context.Context, q api.LogQuery, after []api.LogEntry) iter.Seq2[api.LogEntry, error] {
 	cursor := &logCursor{q: q, seen: make(map[string]uint64)}
 	if len(after) > 0 && len(after) == q.Limit {
@@ -56,11 +46,10 @@ func (c *Client) FollowLogs(ctx context.Context, q api.LogQuery, after []api.Log
 	return follow(ctx, c, cursor)
 }
 
-// Events yields the changes of the cluster's state after an index (0: from now on) until
-// the context ends, each once, over as many connections as it takes. An event of type
-// [api.EventResync] says that the server does not remember so far back: read the objects
-// again; what follows is what changed after the index of that event. The last yield is
-// the error that ended it.
+// Events yields each change of the cluster's state after an index (0: from now on) once, until the
+// context ends. A broken connection is made again where it broke. An event of type
+// [api.EventResync] says that the server no longer has all the changes: read the objects again, the
+// next events are the changes after that event's index. The last yield is the error that ended it.
 func (c *Client) Events(ctx context.Context, after uint64) iter.Seq2[api.Event, error] {
 	return follow(ctx, c, &eventCursor{at: after})
 }
@@ -69,22 +58,22 @@ func (c *Client) Events(ctx context.Context, after uint64) iter.Seq2[api.Event, 
 type cursor[T any] interface {
 	// request asks for what comes after the position.
 	request() request
-	// opened tells the index at which a server began to answer.
+	// opened receives the index at which a server began to answer.
 	opened(index uint64)
 	// admit moves the position past a value and reports whether it is new.
 	admit(v T) bool
 }
 
-// logCursor is a place in the logs. Of several nodes each counts for itself, so that no
-// number says where to go on: their stream begins with what came last, and what of that is
-// known is passed over.
+// logCursor is a position in the logs. Each node numbers its entries by itself, so no single number
+// is a position in the logs of several nodes. Their stream begins with the latest entries, and the
+// cursor skips those that it knows.
 type logCursor struct {
 	q     api.LogQuery
-	seen  map[string]uint64 // the newest by node, "" when there is only one
-	since time.Time         // what is older is known too
+	seen  map[string]uint64 // the newest number by node; the node is "" if there is only one
+	since time.Time         // older entries are known too
 }
 
-// overlap is how many entries of each node such a stream begins with.
+// overlap is how many entries of each node a stream of several nodes begins with.
 const overlap = 1000
 
 func (l *logCursor) request() request {
@@ -93,7 +82,7 @@ func (l *logCursor) request() request {
 	if newest, alone := l.seen[""]; alone && len(l.seen) == 1 {
 		q.Limit, q.After = 0, newest
 	}
-	return request{method: http.MethodGet, path: "/api/logs/stream", query: logQuery(q)}
+	return readLogs("/api/logs/stream", q)
 }
 
 func (l *logCursor) opened(uint64) {}
@@ -107,8 +96,9 @@ func (l *logCursor) admit(e api.LogEntry) bool {
 	return true
 }
 
-// eventCursor counts the events of one index: several may share it, and the connection
-// may break between them. It then asks for that index again and passes over the first ones.
+// eventCursor counts the events of the present index. Several events may share an index, and the
+// connection may break between them. The cursor then asks for that index again and skips the events
+// that it has seen.
 type eventCursor struct {
 	at     uint64
 	seen   int // of index at, over all connections
@@ -117,14 +107,14 @@ type eventCursor struct {
 
 func (c *eventCursor) request() request {
 	c.passed = 0
-	query := url.Values{}
 	switch {
 	case c.seen > 0:
-		query.Set("index", strconv.FormatUint(c.at-1, 10))
+		return read("/api/events", "index", strconv.FormatUint(c.at-1, 10))
 	case c.at > 0:
-		query.Set("index", strconv.FormatUint(c.at, 10))
+		return read("/api/events", "index", strconv.FormatUint(c.at, 10))
+	default:
+		return read("/api/events")
 	}
-	return request{method: http.MethodGet, path: "/api/events", query: query}
 }
 
 func (c *eventCursor) opened(index uint64) {
@@ -155,7 +145,7 @@ func follow[T any](ctx context.Context, c *Client, at cursor[T]) iter.Seq2[T, er
 		failures := 0 // connections in a row that brought nothing
 		for patient := false; ; patient = true {
 			r := at.request()
-			r.again, r.accept, r.patient = true, "text/event-stream", patient
+			r.accept, r.patient = "text/event-stream", patient
 			resp, closeBody, err := c.open(ctx, r)
 			if err != nil {
 				yield(zero, err)
@@ -183,8 +173,8 @@ func follow[T any](ctx context.Context, c *Client, at cursor[T]) iter.Seq2[T, er
 	}
 }
 
-// pause waits before a cut stream is opened again. It returns the error that opening it
-// again would not mend.
+// pause waits before the stream is opened again. It returns an error that a new connection would not
+// cure.
 func (c *Client) pause(ctx context.Context, failures int, err error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -200,13 +190,13 @@ func (c *Client) pause(ctx context.Context, failures int, err error) error {
 	return c.sleep(ctx, wait)
 }
 
-// open sends the request of a stream, bounding the time to the answer's headers and then
-// the silence between two reads.
+// open sends the request of a stream. It bounds the time to the answer's headers, and then the
+// silence between two reads.
 func (c *Client) open(ctx context.Context, r request) (*http.Response, context.CancelFunc, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	limit := c.cfg.Timeout
 	if r.patient {
-		limit = forever // it may be a while until the server is back
+		limit = forever // the server may be away for long
 	}
 	watchdog := time.AfterFunc(limit, cancel)
 	resp, err := c.send(ctx, r)
@@ -231,7 +221,7 @@ const (
 	forever    = time.Duration(1<<63 - 1)
 )
 
-// watchedBody puts the watchdog off at every read.
+// watchedBody resets the watchdog at every read.
 type watchedBody struct {
 	io.ReadCloser
 	watchdog *time.Timer

@@ -5,34 +5,33 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// longPoll is how long one blocking query waits on the server; well below the idle
-// time-outs of what may stand in between.
+// longPoll is how long one blocking query waits on the server. It is well below the idle time-outs
+// of proxies.
 const longPoll = 30 * time.Second
 
-// pollPause is the least time between two blocking queries of which the first brought
-// nothing: a server that shuts down answers them at once.
+// pollPause is the least time between two blocking queries if the first brought nothing: a server
+// that shuts down answers them at once.
 const pollPause = 200 * time.Millisecond
 
-// WatchInstances yields the selected instances as they are and again after every change
-// of the cluster's state, until the context ends. Its last yield is the error that ended
-// it; once it has begun it outlasts a server's absence.
+// WatchInstances yields the selected instances, and again after every change of the cluster's
+// state, until the context ends. After the first answer it outlasts the absence of a server. The
+// last yield is the error that ended it.
 func (c *Client) WatchInstances(ctx context.Context, q InstanceQuery) iter.Seq2[[]*api.Instance, error] {
 	return watch[[]*api.Instance](ctx, c, q.request())
 }
 
 // WatchInstance is [Client.WatchInstances] for one instance.
 func (c *Client) WatchInstance(ctx context.Context, ref api.Ref) iter.Seq2[*api.Instance, error] {
-	return watch[*api.Instance](ctx, c, request{method: http.MethodGet, path: instancePath(ref, ""), again: true})
+	return watch[*api.Instance](ctx, c, read(instancePath(ref, "")))
 }
 
-// WaitInstance waits until done says so of an instance, which it returns.
+// WaitInstance waits until done returns true for an instance, and returns that.
 func (c *Client) WaitInstance(ctx context.Context, ref api.Ref, done func(*api.Instance) (bool, error)) (*api.Instance, error) {
 	for in, err := range c.WatchInstance(ctx, ref) {
 		if err != nil {
@@ -71,13 +70,9 @@ func watch[T any](ctx context.Context, c *Client, r request) iter.Seq2[T, error]
 				return
 			}
 			last = index
-			query := maps.Clone(r.query)
-			if query == nil {
-				query = make(map[string][]string)
-			}
-			query.Set("index", strconv.FormatUint(index, 10))
-			query.Set("wait", api.Duration(longPoll).String())
-			r.query, r.patient = query, true
+			r.query, r.patient = maps.Clone(r.query), true
+			r.query.Set("index", strconv.FormatUint(index, 10))
+			r.query.Set("wait", api.Duration(longPoll).String())
 		}
 	}
 }

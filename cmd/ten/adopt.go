@@ -18,14 +18,16 @@ func (a *app) storageAdoptCommand() *cobra.Command {
 	var from, path string
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "adopt [SERVICE:ID]", Short: "Have an instance go on with data that lie elsewhere",
-		Long: `Takes back what an instance had stored, after it had to go on without: its server was
-lost and came back, or it was started fresh. Without arguments it lists what there is to
-take back. The instance is stopped for as long, and requests for it wait. What it has now
-is kept, and can be taken back in the same way. 'ten storage gc --all' removes it.`,
+		Use: "adopt [SERVICE:ID]", Short: "Give an instance its earlier data back",
+		Long: `Gives an instance its earlier data back. Such data exist after a lost server has
+returned, or after 'ten spawn --fresh'. Without arguments the command lists
+them.
+
+The instance is stopped meanwhile, and its requests wait. Its present data are
+kept, and you can adopt them later. 'ten storage gc --all' removes them.`,
 		Example:           "  ten storage adopt\n  ten storage adopt notes:alice\n  ten storage adopt notes:alice --from n2",
 		Args:              between(0, 1),
-		ValidArgsFunction: a.completeInstances(true),
+		ValidArgsFunction: complete(1, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ref api.Ref
 			if len(args) > 0 {
@@ -39,8 +41,7 @@ is kept, and can be taken back in the same way. 'ten storage gc --all' removes i
 				return err
 			}
 			found = slices.DeleteFunc(found, func(l *api.Leftover) bool {
-				return !l.Adoptable() || len(args) > 0 && l.Instance != ref.String() ||
-					from != "" && l.Node != from && names[l.Node] != from || path != "" && l.Path != path
+				return len(args) > 0 && l.Instance != ref.String() || !adoptableAt(l, names, from, path)
 			})
 			if len(args) > 0 && len(found) == 1 {
 				return a.adopt(cmd, ref, found[0], names, yes)
@@ -49,7 +50,7 @@ is kept, and can be taken back in the same way. 'ten storage gc --all' removes i
 				return printList(a, found)
 			}
 			if len(found) > 0 {
-				if err := a.adoptableTable(found, names).write(a.stdout, a.tableWidth(), a.colors()); err != nil {
+				if err := a.printTable(a.adoptableTable(found, names)); err != nil {
 					return err
 				}
 			}
@@ -67,14 +68,14 @@ is kept, and can be taken back in the same way. 'ten storage gc --all' removes i
 			}
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "only what is on this `server`")
-	cmd.Flags().StringVar(&path, "path", "", "only what is at this `path`, as listed")
+	cmd.Flags().StringVar(&from, "from", "", "only data on this `server`")
+	cmd.Flags().StringVar(&path, "path", "", "only data at this `path`, as listed")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	must(cmd.RegisterFlagCompletionFunc("from", a.completeNodeFlag))
+	must(cmd.RegisterFlagCompletionFunc("from", completeFlag(a.nodeNames)))
 	return cmd
 }
 
-// adopt asks whether what an instance has is to be replaced, and replaces it.
+// adopt asks before it replaces the data that an instance has by a leftover.
 func (a *app) adopt(cmd *cobra.Command, ref api.Ref, l *api.Leftover, names map[string]string, yes bool) error {
 	name := cmp.Or(names[l.Node], l.Node)
 	if !yes {
@@ -87,7 +88,7 @@ func (a *app) adopt(cmd *cobra.Command, ref api.Ref, l *api.Leftover, names map[
 			if api.CodeOf(err) == api.CodeNotFound {
 				return err
 			}
-			return nil // its server is down, perhaps
+			return nil // its server may be down
 		})
 		if err != nil {
 			return err
@@ -97,18 +98,13 @@ func (a *app) adopt(cmd *cobra.Command, ref api.Ref, l *api.Leftover, names map[
 			return err
 		}
 	}
-	var in *api.Instance
-	err := a.call(cmd.Context(), "moving the data of "+ref.String(), waitTime, func(ctx context.Context, c *client.Client) (err error) {
-		in, err = c.AdoptData(ctx, ref, api.DataAdoption{Node: l.Node, Path: l.Path})
-		return err
+	in, err := fetch(cmd.Context(), a, "moving the data of "+ref.String(), waitTime, func(c *client.Client, ctx context.Context) (*api.Instance, error) {
+		return c.AdoptData(ctx, ref, api.DataAdoption{Node: l.Node, Path: l.Path})
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case a.json:
-		return a.printJSON(in)
 	}
-	return a.printf("%s goes on with what it had on %s; what it had until now is kept: 'ten storage adopt' lists it\n", ref, cleanText(name))
+	return a.printResult(in, "%s goes on with what it had on %s; what it had until now is kept: 'ten storage adopt' lists it", ref, name)
 }
 
 func (a *app) changed(l *api.Leftover) string { return l.ChangedAt.In(a.zone).Format(time.DateTime) }
@@ -128,11 +124,11 @@ func (a *app) adoptableTable(all []*api.Leftover, names map[string]string) *tabl
 	return t
 }
 
-// leftovers returns what belongs to no instance on the nodes that can be reached, and the names
-// of the nodes.
+// leftovers returns the data that belong to no instance, on all nodes that can be reached, and the
+// names of the nodes by id.
 func (a *app) leftovers(ctx context.Context) (found []*api.Leftover, names map[string]string, err error) {
 	err = a.call(ctx, "looking for leftovers", waitTime, func(ctx context.Context, c *client.Client) error {
-		if names, err = nodeNames(ctx, c); err != nil {
+		if names, err = namesByID(ctx, c); err != nil {
 			return err
 		}
 		found, err = c.Leftovers(ctx)

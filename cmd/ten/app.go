@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,13 +32,14 @@ type app struct {
 	json    bool
 	noColor bool
 
-	aged    bool                     // it was said that what follows is old
-	waiting atomic.Pointer[progress] // told of what is tried again
+	noting  sync.Mutex               // a narrator writes to stderr beside the command
+	aged    bool                     // the user was told that the answers are old
+	waiting atomic.Pointer[progress] // the progress line, while there is one
 
-	parsed bool // the command line was understood: errors from now on are not about usage
+	parsed bool // the command line is parsed: later errors are not about usage
 }
 
-// screen is what is known of the terminal, if there is one.
+// screen describes the terminal, if there is one.
 type screen struct {
 	in, out, err bool       // stdin, stdout, stderr is a terminal
 	width        func() int // columns; 0 when there is no terminal
@@ -101,7 +103,7 @@ func (a *app) colors() bool {
 	return a.screen.out && !a.noColor && a.getenv("NO_COLOR") == "" && a.getenv("TERM") != "dumb"
 }
 
-// tableWidth is the width that tables must fit; 0 when they go to no terminal.
+// tableWidth returns the width that tables must fit; 0 when stdout is no terminal.
 func (a *app) tableWidth() int {
 	if !a.screen.out {
 		return 0
@@ -117,8 +119,10 @@ func (a *app) printf(format string, args ...any) error {
 	return nil
 }
 
-// note writes a line for people to stderr, where it can't get into what scripts read.
+// note writes a line for people to stderr: scripts read stdout.
 func (a *app) note(format string, args ...any) {
+	a.noting.Lock()
+	defer a.noting.Unlock()
 	_, _ = fmt.Fprintf(a.stderr, format+"\n", args...) // nowhere left to report to
 }
 
@@ -135,7 +139,7 @@ func (a *app) printJSONLine(v any) error {
 func (a *app) writeJSON(v any, indent string) error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false) // it goes to people and programs, not into a page
+	enc.SetEscapeHTML(false) // the reader is no web page
 	enc.SetIndent("", indent)
 	if err := enc.Encode(v); err != nil {
 		return fmt.Errorf("encode output: %w", err)

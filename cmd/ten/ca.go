@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/pem"
@@ -22,17 +21,14 @@ type authority struct {
 func (a *app) caCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ca", Short: "Print the certificate to trust on the cluster's TLS ports",
-		Long: `Prints the certificate of the cluster's CA, which signs those of the TLS ports
-('ten serve --tls-port'). It is no secret. While the cluster's secret is replaced there
-are two: trust both, and fetch it anew afterwards.`,
+		Long: `Prints the certificate of the cluster's CA. The CA signs the certificates of the
+TLS ports ('ten serve --tls-port'). The certificate is no secret. There are two
+while the cluster's secret is replaced: trust both, and run this command again
+afterwards.`,
 		Example: "  ten cluster ca > ten-ca.pem\n  SSL_CERT_FILE=$PWD/ten-ca.pem terraform init",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var text []byte
-			err := a.call(cmd.Context(), "asking for the certificate", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				text, err = c.CA(ctx)
-				return err
-			})
+			text, err := fetch(cmd.Context(), a, "asking for the certificate", answerTime, (*client.Client).CA)
 			if err != nil {
 				return err
 			}

@@ -16,12 +16,14 @@ func (a *app) caddyCommand() *cobra.Command {
 	var output string
 	var use, unit bool
 	cmd := &cobra.Command{
-		Use: "caddy", Short: "Write the configuration of a Caddy that serves HTTPS in front of ten",
-		Long: `Prints a Caddyfile for the domain, its services, their instances and the hosts of routes.
-Each host gets a certificate when it is first asked for, if ten has it. Certificate
-authorities limit how many a domain gets in a week: with more than some dozens of
-instances name with --dns-provider who holds the domain's DNS entries, and the instances of
-a service share one. That takes a module in Caddy; the file says which.`,
+		Use: "caddy", Short: "Configure Caddy to serve HTTPS in front of ten",
+		Long: `Prints a Caddyfile for the domain, its services, their instances and the hosts
+of routes. Each host that ten knows gets a certificate at its first request.
+
+Certificate authorities limit the certificates that a domain gets in a week. Use
+--dns-provider if you have more than a few dozen instances: the instances of a
+service then share one certificate. Caddy needs a module for this, which the
+file names.`,
 		Example: "  ten caddy --domain example.com\n  sudo ten caddy --domain example.com --dns-provider cloudflare --install",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -51,10 +53,10 @@ a service share one. That takes a module in Caddy; the file says which.`,
 	f := cmd.Flags()
 	f.StringVar(&front.Domain, "domain", "", "`domain` of the server")
 	f.IntVar(&front.Port, "port", front.Port, "HTTP port of the server")
-	f.StringVar(&front.Provider, "dns-provider", "", "`name` of who holds the domain's DNS entries, for wildcard certificates")
+	f.StringVar(&front.Provider, "dns-provider", "", "`name` of the domain's DNS provider, for wildcard certificates")
 	f.StringVar(&output, "output", "", "`file` to write instead of printing")
-	f.BoolVar(&use, "install", false, "have the Caddy of this machine use it, once it finds it valid")
-	f.BoolVar(&unit, "systemd", false, "like --install, and make the service that runs Caddy, for one that came without")
+	f.BoolVar(&use, "install", false, "check the file and make this machine's Caddy use it")
+	f.BoolVar(&unit, "systemd", false, "like --install, and also write a systemd unit for Caddy")
 	must(cmd.MarkFlagFilename("output"))
 	return cmd
 }
@@ -76,8 +78,8 @@ func (a *app) writeCaddyfile(cmd *cobra.Command, front install.Caddy, output str
 	return a.printf("wrote %s\n", output)
 }
 
-// planCaddy returns the steps that put Caddy in front; if they are to be carried out, there
-// has to be one that can do it.
+// planCaddy returns the steps that put Caddy in front. If they are to be carried out, this machine's
+// Caddy must be able to.
 func (a *app) planCaddy(cmd *cobra.Command, front install.Caddy, machine install.Machine, inEarnest, unit bool) ([]install.Step, error) {
 	if err := front.Validate(); err != nil {
 		return nil, refused(cmd, err)

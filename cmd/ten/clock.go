@@ -4,5 +4,5 @@ package main
 
 import "time"
 
-// clock returns the server's clock; nil is the machine's.
+// clock returns the server's clock; nil stands for the machine's.
 func clock() func() time.Time { return nil }

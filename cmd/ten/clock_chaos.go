@@ -9,8 +9,8 @@ import (
 	"unsafe"
 )
 
-// clock returns a clock that is wrong by what the file of TENEMENT_CHAOS_CLOCK says at the
-// moment. It is only in the builds of e2e/chaos.
+// clock returns a clock that is wrong by the duration in the file that TENEMENT_CHAOS_CLOCK names. The
+// file may change at any time. Only the builds of e2e/chaos have this clock.
 func clock() func() time.Time {
 	var off atomic.Int64
 	go func() {
@@ -24,8 +24,8 @@ func clock() func() time.Time {
 	return func() time.Time { return stepped(time.Now(), off.Load()) }
 }
 
-// stepped returns what time.Now would have returned had somebody set the wall clock: its
-// reading of the monotonic clock stays as it is. No function of package time does that.
+// stepped moves the wall clock of a time and leaves its monotonic reading, as when somebody has set
+// the machine's clock. No function of package time does that.
 func stepped(t time.Time, seconds int64) time.Time {
 	wall := (*uint64)(unsafe.Pointer(&t)) // 1 bit, 33 bits of seconds since 1885, 30 bits of nanoseconds
 	*wall += uint64(seconds) << 30

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 
@@ -15,21 +14,14 @@ func (a *app) clusterCommand() *cobra.Command {
 	snapshot := group(&cobra.Command{Use: "snapshot", Short: "Save, restore or look into a copy of the whole state"},
 		a.snapshotSaveCommand(), a.snapshotRestoreCommand(), a.snapshotInspectCommand())
 	return alone(&cobra.Command{
-		Use: "cluster", Short: "Tell how the cluster does; save, restore and recover its state",
-		Long:    "Tells how the cluster does: who leads it, who is there, what it could still lose.",
+		Use: "cluster", Short: "Show the cluster; save, restore and recover its state",
+		Long:    `Shows the cluster's leader, its members, and how many of them may fail.`,
 		Example: "  ten cluster\n  ten cluster snapshot save backup.snapshot",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var status *api.ClusterStatus
-			err := a.call(cmd.Context(), "asking for the cluster", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				status, err = c.Cluster(ctx)
+			status, err := fetch(cmd.Context(), a, "asking for the cluster", answerTime, (*client.Client).Cluster)
+			if err != nil {
 				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return a.printJSON(status)
 			}
 			return a.printCluster(status)
 		},
@@ -37,16 +29,18 @@ func (a *app) clusterCommand() *cobra.Command {
 }
 
 func (a *app) printCluster(s *api.ClusterStatus) error {
+	if a.json {
+		return a.printJSON(s)
+	}
 	up, voters, voting, instances := 0, 0, 0, 0
 	for i := range s.Members {
 		m := &s.Members[i]
-		vote := m.Role == api.MemberLeader || m.Role == api.MemberVoter
-		if vote {
+		if m.Role.Votes() {
 			voters++
 		}
 		if m.Reachable() {
 			up++
-			if vote {
+			if m.Role.Votes() {
 				voting++
 			}
 		}
@@ -60,23 +54,14 @@ func (a *app) printCluster(s *api.ClusterStatus) error {
 	if s.Stale { // the members are as the last leader saw them
 		nodes, left = fmt.Sprintf("%d, %d of them vote; which are up is not known", len(s.Members), voters), "nothing can be changed until there is a leader"
 	}
-	lines := [][2]string{
+	return a.printPairs(10, [][2]string{
 		{"id", s.ID},
 		{"leader", leader},
 		{"nodes", nodes},
 		{"spare", left},
 		{"instances", strconv.Itoa(instances)},
 		{"index", strconv.FormatUint(s.Index, 10)},
-	}
-	for _, l := range lines {
-		if l[1] == "" {
-			continue
-		}
-		if err := a.printf("%-10s %s\n", l[0], cleanText(l[1])); err != nil {
-			return err
-		}
-	}
-	return nil
+	})
 }
 
 // spare tells how many more voting nodes may fail.
@@ -98,14 +83,20 @@ func spare(voters, up int) string {
 func (a *app) recoverCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Make the stopped server on this machine a cluster of its own, when most others are lost",
-		Long: `For when most of the voting servers are lost for good, so that the rest can't elect a
-leader. Run it on ONE server that is left, the one that knows most, while no 'ten serve'
-runs there. It shows what it would do and asks first; it copies what it changes. Others
-that are left join anew: move raft, node.json and secret out of .ten in their data
-directories first, and leave the rest, which is what instances have stored. Servers that
-are only cut off are no reason: once they reach this one they stop their programs and end,
-and what they were told since is lost.`,
+		Use: "recover", Short: "Restart the cluster from one server after most are lost",
+		Long: `Makes the server on this machine the only member of its cluster. Use it when
+most voting servers are lost for good, so that the rest can't elect a leader.
+Stop 'ten serve' on the server with the newest state, and run the command on
+that ONE server. It shows its plan, asks, and backs up the files that it
+changes.
+
+The other remaining servers must join again. First move raft, node.json and
+secret out of .ten in their data directories. Leave the rest, which holds the
+data of instances.
+
+Do not use it for servers that are only cut off. When they reach this server
+again, they stop their programs and end. The changes that they accepted
+meanwhile are lost.`,
 		Example: "  ten cluster recover --data-dir /var/lib/tenement",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -148,7 +139,7 @@ func (a *app) printRecovery(r *recovery) error {
 	for _, m := range r.Members {
 		t.rows = append(t.rows, []string{m.ID, m.Address, votes(m.Voter), m.After})
 	}
-	return t.write(a.stdout, a.tableWidth(), a.colors())
+	return a.printTable(t)
 }
 
 func votes(voter bool) string {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -12,15 +13,18 @@ import (
 	"github.com/tenement-fleet/tenement/api/client"
 )
 
-// completionTime bounds what a shell waits for names after Tab.
+// completionTime bounds how long a shell waits for names after Tab.
 const completionTime = 2 * time.Second
 
 // noFiles is the completion of commands whose arguments are no files.
 const noFiles = cobra.ShellCompDirectiveNoFileComp
 
-// ask runs one quick question for a completion; what goes wrong completes nothing.
+// quickDial is how long [app.ask] waits for a connection.
+const quickDial = 500 * time.Millisecond
+
+// ask puts a question whose answer is optional. It tries once, and reports no error.
 func (a *app) ask(ctx context.Context, f func(context.Context, *client.Client) error) {
-	c, err := a.connect()
+	c, err := a.connect(func(c *client.Config) { c.Attempts, c.DialTimeout = 1, quickDial })
 	if err != nil {
 		return
 	}
@@ -32,23 +36,34 @@ func (a *app) ask(ctx context.Context, f func(context.Context, *client.Client) e
 	}
 }
 
-func (a *app) instanceNames(ctx context.Context, service string) []string {
-	var names []string
-	a.ask(ctx, func(ctx context.Context, c *client.Client) error {
-		list, err := c.Instances(ctx, client.InstanceQuery{Service: service})
-		for _, in := range list {
-			names = append(names, in.Ref().String())
-		}
-		return err
-	})
-	return names
+func (a *app) instanceNames(ctx context.Context) []string { return a.instancesOf(ctx, "") }
+
+// instancesOf returns the names of a service's instances, of all for "".
+func (a *app) instancesOf(ctx context.Context, service string) []string {
+	list := func(c *client.Client, ctx context.Context) ([]*api.Instance, error) {
+		return c.Instances(ctx, client.InstanceQuery{Service: service})
+	}
+	return named(ctx, a, list, func(in *api.Instance) string { return in.Ref().String() })
 }
 
 func (a *app) serviceNames(ctx context.Context) []string {
 	return named(ctx, a, (*client.Client).Services, func(s *api.Service) string { return s.Name })
 }
 
-// named asks for a list and returns what the things on it are called.
+func (a *app) fleetNames(ctx context.Context) []string {
+	list := func(c *client.Client, ctx context.Context) ([]*api.Fleet, error) { return c.Fleets(ctx, "") }
+	return named(ctx, a, list, func(f *api.Fleet) string { return f.Ref().String() })
+}
+
+func (a *app) routeNames(ctx context.Context) []string {
+	return named(ctx, a, (*client.Client).Routes, func(r *api.RouteStatus) string { return r.Name })
+}
+
+func (a *app) nodeNames(ctx context.Context) []string {
+	return named(ctx, a, (*client.Client).Nodes, func(m *api.Member) string { return m.Name })
+}
+
+// named asks for a list and returns the names of its entries.
 func named[T any](ctx context.Context, a *app, list func(*client.Client, context.Context) ([]T, error), name func(T) string) []string {
 	var names []string
 	a.ask(ctx, func(ctx context.Context, c *client.Client) error {
@@ -68,29 +83,41 @@ func matching(names, given []string, prefix string) []string {
 	})
 }
 
-// completeInstances completes names of instances, as the first argument only or as all.
-func (a *app) completeInstances(firstOnly bool) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		if firstOnly && len(args) > 0 {
+const anyNumber = math.MaxInt
+
+// complete completes the arguments of a command, at most so many, by names that are not given yet.
+func complete(most int, names ...func(context.Context) []string) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, args []string, prefix string) (out []string, _ cobra.ShellCompDirective) {
+		if len(args) >= most {
 			return nil, noFiles
 		}
-		return matching(a.instanceNames(cmd.Context(), ""), args, prefix), noFiles
+		for _, list := range names {
+			out = append(out, list(cmd.Context())...)
+		}
+		return matching(out, args, prefix), noFiles
+	}
+}
+
+// completeFlag completes the value of a flag.
+func completeFlag(names ...func(context.Context) []string) cobra.CompletionFunc {
+	first := complete(1, names...)
+	return func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		return first(cmd, nil, prefix)
 	}
 }
 
 // completeRestart completes instances, and a service alone.
 func (a *app) completeRestart(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	names := a.instanceNames(cmd.Context(), "")
 	if len(args) == 0 {
-		names = append(a.serviceNames(cmd.Context()), names...)
+		return complete(1, a.serviceNames, a.instanceNames)(cmd, nil, prefix)
 	}
-	return matching(names, args, prefix), noFiles
+	return complete(anyNumber, a.instanceNames)(cmd, args, prefix)
 }
 
 // completeSpawn completes instances that exist, and services up to the colon for new ones.
 func (a *app) completeSpawn(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	if strings.Contains(prefix, ":") {
-		return matching(a.instanceNames(cmd.Context(), ""), args, prefix), noFiles
+		return complete(anyNumber, a.instanceNames)(cmd, args, prefix)
 	}
 	var out []string
 	for _, name := range matching(a.serviceNames(cmd.Context()), nil, prefix) {
@@ -99,61 +126,15 @@ func (a *app) completeSpawn(cmd *cobra.Command, args []string, prefix string) ([
 	return out, noFiles | cobra.ShellCompDirectiveNoSpace
 }
 
-// completeService completes a service as the only argument.
-func (a *app) completeService(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, noFiles
-	}
-	return matching(a.serviceNames(cmd.Context()), nil, prefix), noFiles
-}
-
-// completeLogs completes a service or an instance.
-func (a *app) completeLogs(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, noFiles
-	}
-	names := append(a.serviceNames(cmd.Context()), a.instanceNames(cmd.Context(), "")...)
-	return matching(names, nil, prefix), noFiles
-}
-
 // completeVersion completes the id of an instance of the service in the first argument.
 func (a *app) completeVersion(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 || !api.ValidName(args[0]) {
 		return nil, noFiles
 	}
 	var ids []string
-	for _, name := range a.instanceNames(cmd.Context(), args[0]) {
+	for _, name := range a.instancesOf(cmd.Context(), args[0]) {
 		_, id, _ := strings.Cut(name, ":")
 		ids = append(ids, id)
 	}
 	return matching(ids, nil, prefix), noFiles
-}
-
-// completeNodes completes a node as the only argument.
-func (a *app) completeNodes(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, noFiles
-	}
-	return a.completeNodeFlag(cmd, args, prefix)
-}
-
-// completeNodeFlag completes a node as the value of a flag.
-func (a *app) completeNodeFlag(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	return matching(named(cmd.Context(), a, (*client.Client).Nodes, func(m *api.Member) string { return m.Name }), nil, prefix), noFiles
-}
-
-// completeFleets completes a fleet as the first argument.
-func (a *app) completeFleets(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, noFiles
-	}
-	var names []string
-	a.ask(cmd.Context(), func(ctx context.Context, c *client.Client) error {
-		fleets, err := c.Fleets(ctx, "")
-		for _, f := range fleets {
-			names = append(names, f.Ref().String())
-		}
-		return err
-	})
-	return matching(names, nil, prefix), noFiles
 }

@@ -25,37 +25,31 @@ const (
 	socketName    = "ten.sock"
 	tokenName     = "api_token"
 
-	// answerTime bounds calls that the server answers by itself, waitTime those that wait
-	// for programs, whose own time-outs end them earlier and with a better reason.
+	// answerTime bounds calls that the server answers by itself. waitTime bounds calls that wait
+	// for programs, whose own time-outs come earlier and have a better reason.
 	answerTime = 30 * time.Second
 	waitTime   = 15 * time.Minute
+	noLimit    = time.Duration(0)
 )
 
-// serverNames returns the servers that were asked for, as URLs; none if none were.
+// serverNames returns the servers that the flag or the variable names, as URLs.
 func (a *app) serverNames() []string {
 	names := a.servers
 	if len(names) == 0 {
-		names = strings.Split(a.getenv("TENEMENT_SERVER"), ",")
+		names = a.serversOfEnvironment()
 	}
 	var out []string
 	for _, name := range names {
-		name = typed.Text(name)
-		switch {
-		case name == "":
-			continue
-		case strings.HasPrefix(name, "/"):
-			name = "unix://" + name
-		case !strings.Contains(name, "://"):
-			name = "http://" + name
+		if name = typed.Text(name); name != "" {
+			out = append(out, typed.ServerURL(name))
 		}
-		out = append(out, name)
 	}
 	return out
 }
 
-// endpoints returns the servers to talk to: those asked for, the local socket if there is
-// one, the default port of this machine. Who names a data directory means the server there,
-// and no other, also when there is none.
+// endpoints returns the servers to talk to: the named ones, else the local socket if it exists, else
+// the default port of this machine. A named data directory stands for the server there and no
+// other, even if none runs there.
 func (a *app) endpoints() []string {
 	if names := a.serverNames(); len(names) > 0 {
 		return names
@@ -66,15 +60,15 @@ func (a *app) endpoints() []string {
 	return []string{defaultServer}
 }
 
-// namesDirectory reports whether the server of a data directory was asked for: by the flag, or by
-// the variable with a directory that does not exist. One that does may hold no more than a token.
-// Where no server can run, neither says more than where that is.
+// namesDirectory reports whether the user asked for the server of a data directory: by the flag, or by
+// the variable with a directory that does not exist. An existing directory may hold only a token.
+// On a system that the server does not run on, a data directory never names a server.
 func (a *app) namesDirectory(dir string) bool {
 	if a.hooks.DataDir == nil {
 		return false
 	}
 	_, err := os.Stat(dir)
-	return a.dataDir != "" || a.getenv("TENEMENT_DATA_DIR") != "" && notThere(err)
+	return a.dataDir != "" || a.variable("DATA_DIR") != "" && notThere(err)
 }
 
 // socket returns the path of the local admin socket, and whether it exists.
@@ -95,16 +89,16 @@ func socketURL(path string) string {
 // dataDirectory returns the data directory of the server on this machine.
 func (a *app) dataDirectory() (string, error) { return a.directory(a.dataDir) }
 
-// directory is dataDirectory when the flag is given as it says.
+// directory is dataDirectory with another value of the flag.
 func (a *app) directory(flag string) (string, error) {
-	dir := cmp.Or(flag, a.getenv("TENEMENT_DATA_DIR"))
+	dir := cmp.Or(flag, a.variable("DATA_DIR"))
 	if dir == "" && a.hooks.DataDir != nil {
 		var err error
-		if dir, err = a.hooks.DataDir(a.getenv("TENEMENT_CONFIG")); err != nil {
+		if dir, err = a.hooks.DataDir(a.variable("CONFIG")); err != nil {
 			return "", err
 		}
 	}
-	if dir == "" { // no server runs here; a token may lie here all the same
+	if dir == "" { // no server runs on this system, but a token may be kept here
 		config, err := os.UserConfigDir()
 		if err != nil {
 			return "", fmt.Errorf("find data directory: %w", err)
@@ -118,8 +112,8 @@ func (a *app) directory(flag string) (string, error) {
 	return dir, nil
 }
 
-// tokenText returns the token that was given, not the one on disk.
-func (a *app) tokenText() string { return typed.Text(cmp.Or(a.token, a.getenv("TENEMENT_TOKEN"))) }
+// tokenText returns the token of the flag or the variable, not the one on disk.
+func (a *app) tokenText() string { return typed.Text(cmp.Or(a.token, a.tokenOfEnvironment())) }
 
 // savedToken returns the token that token-gen left in the data directory.
 func (a *app) savedToken() string {
@@ -129,13 +123,13 @@ func (a *app) savedToken() string {
 	}
 	b, err := os.ReadFile(filepath.Join(dir, tokenName))
 	if err != nil {
-		return "" // none, or not ours to read: the server's refusal tells what to do
+		return "" // missing, or not readable for this user: the server's refusal says what to do
 	}
 	return typed.Text(b)
 }
 
-// connect returns a client of the server that is meant. The caller closes it.
-func (a *app) connect() (*client.Client, error) {
+// connect returns a client of the server that the user means. The caller closes it.
+func (a *app) connect(options ...func(*client.Config)) (*client.Client, error) {
 	if a.servers != nil && typed.Text(strings.Join(a.servers, "")) == "" {
 		return nil, errors.New("find the server: --server is given, and names none: leave it out for the one on this machine")
 	}
@@ -144,26 +138,32 @@ func (a *app) connect() (*client.Client, error) {
 	}
 	names := a.endpoints()
 	token := a.tokenText()
-	// The saved token is for the server on this machine: another one must not learn it.
+	// The saved token belongs to the server on this machine: no other server may see it.
 	if token == "" && !slices.ContainsFunc(names, func(n string) bool { return !isLocal(n) }) {
 		token = a.savedToken()
 	}
-	return a.clientOf(names, token)
+	return a.clientOf(names, token, options...)
 }
 
-func (a *app) clientOf(names []string, token string) (*client.Client, error) {
-	return client.New(client.Config{
-		Endpoints: names, Token: token, UserAgent: "ten/" + version + " (" + runtime.GOOS + ")",
+func (a *app) clientOf(names []string, token string, options ...func(*client.Config)) (*client.Client, error) {
+	ca, err := a.authorityFor(names)
+	if err != nil {
+		return nil, err
+	}
+	cfg := client.Config{
+		Endpoints: names, Token: token, CA: ca, UserAgent: "ten/" + version + " (" + runtime.GOOS + ")",
 		Timeout: answerTime, Attempts: 4, Backoff: 50 * time.Millisecond, MaxBackoff: 2 * time.Second,
 		Notify: func(err error, in time.Duration) {
-			if p := a.waiting.Load(); p != nil {
-				p.say(fmt.Sprintf("%s; trying again in %s", shortly(err), max(in.Round(time.Second), time.Second)))
-			}
+			a.remark(fmt.Sprintf("%s; trying again in %s", shortly(err), max(in.Round(time.Second), time.Second)))
 		},
-	})
+	}
+	for _, set := range options {
+		set(&cfg)
+	}
+	return client.New(cfg)
 }
 
-// shortly tells a passing error in a few words.
+// shortly describes a temporary error in a few words.
 func shortly(err error) string {
 	if _, ok := errors.AsType[*client.UnreachableError](err); ok {
 		return "no connection"
@@ -171,7 +171,7 @@ func shortly(err error) string {
 	return err.Error()
 }
 
-// isLocal reports whether an endpoint is on this machine, by its name alone.
+// isLocal reports whether the name of an endpoint says that it is on this machine.
 func isLocal(name string) bool {
 	u, err := url.Parse(name)
 	if err != nil {
@@ -181,16 +181,19 @@ func isLocal(name string) bool {
 	return u.Scheme == "unix" || host == "localhost" || strings.HasSuffix(host, ".localhost") || net.ParseIP(host).IsLoopback()
 }
 
-// call runs f with a connected client, for at most limit, while a progress line says what
-// it waits for.
+// call runs f with a connected client, for at most limit. Meanwhile a progress line says what the
+// command waits for.
 func (a *app) call(ctx context.Context, what string, limit time.Duration, f func(context.Context, *client.Client) error) error {
 	c, err := a.connect()
 	if err != nil {
 		return &usageError{cmd: "ten", err: err}
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+	if limit != noLimit {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
 	err = a.wait(what, func() error { return f(ctx, c) })
 	if err == nil {
 		a.noteAge(c)
@@ -198,10 +201,10 @@ func (a *app) call(ctx context.Context, what string, limit time.Duration, f func
 	return err
 }
 
-// noteAge says, once, that what the server tells is old, and how old.
+// noteAge says once per command that the server's answers are old, and how old.
 func (a *app) noteAge(c *client.Client) {
 	asOf, stale := c.Stale()
-	fresh := !asOf.IsZero() && a.now().Sub(asOf) < time.Second // as after an upgrade
+	fresh := !asOf.IsZero() && a.now().Sub(asOf) < time.Second // an upgrade has just replaced the server
 	if !stale || a.aged || fresh {
 		return
 	}
@@ -214,7 +217,7 @@ func (a *app) noteAge(c *client.Client) {
 		a.note("%s", text)
 		return
 	}
-	b, _ := json.Marshal(struct { // text and a time always encode
+	b, _ := json.Marshal(struct { // a text and a time always encode
 		Warning string    `json:"warning"`
 		AsOf    time.Time `json:"as_of,omitzero"`
 	}{text, asOf})
@@ -230,6 +233,13 @@ func (a *app) wait(what string, f func() error) error {
 		p.end()
 	}()
 	return f()
+}
+
+// remark adds a remark to the progress line, while there is one.
+func (a *app) remark(text string) {
+	if p := a.waiting.Load(); p != nil {
+		p.remark(text)
+	}
 }
 
 func notThere(err error) bool { return errors.Is(err, fs.ErrNotExist) }

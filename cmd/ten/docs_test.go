@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestDocs holds README.md and docs/ to the command line: every command and flag of
+// TestDocs holds docs/ to the command line: every command and flag of
 // `ten serve` is told about, and every exit code.
 func TestDocs(t *testing.T) {
 	read := func(path string) string {
@@ -20,11 +20,11 @@ func TestDocs(t *testing.T) {
 		}
 		return string(b)
 	}
-	readme, configuration, operations := read("README.md"), read("docs/configuration.md"), read("docs/operations.md")
+	commands, configuration, troubleshooting := read("docs/commands.md"), read("docs/configuration.md"), read("docs/troubleshooting.md")
 	root := newRoot(newWorld(t).app(&bytes.Buffer{}, &bytes.Buffer{}))
 	for _, cmd := range root.Commands() {
-		if cmd.IsAvailableCommand() && !strings.Contains(readme, "`ten "+cmd.Name()) && !strings.Contains(readme, "`"+cmd.Name()+"`") {
-			t.Errorf("README.md does not name ten %s", cmd.Name())
+		if cmd.IsAvailableCommand() && !strings.Contains(commands, "`ten "+cmd.Name()) && !strings.Contains(commands, "`"+cmd.Name()+"`") {
+			t.Errorf("docs/commands.md does not name ten %s", cmd.Name())
 		}
 	}
 	serve, _, err := root.Find([]string{"serve"})
@@ -39,8 +39,8 @@ func TestDocs(t *testing.T) {
 		}
 	}
 	for _, m := range regexp.MustCompile(`(?m)^ +(\d+)  `).FindAllStringSubmatch(exitCodesHelp, -1) {
-		if !strings.Contains(operations, "| "+m[1]+" | ") {
-			t.Errorf("docs/operations.md does not list exit code %s", m[1])
+		if !strings.Contains(troubleshooting, "| "+m[1]+" | ") {
+			t.Errorf("docs/troubleshooting.md does not list exit code %s", m[1])
 		}
 	}
 }

@@ -13,15 +13,15 @@ import (
 func (a *app) doctorCommand() *cobra.Command {
 	port := 8080
 	cmd := &cobra.Command{
-		Use: "doctor", Short: "Tell what this machine can do for 'ten serve'",
-		Long: `Tells what this machine has of all that 'ten serve' can use, for the user who asks: run
-it as the user that will serve. What is missing comes with what to do about it. Exits
-with 1 only if something is missing that 'ten serve' can't do without.`,
+		Use: "doctor", Short: "Check this machine for 'ten serve'",
+		Long: `Checks the features of this machine that 'ten serve' can use, and says how to
+get the missing ones. Run it as the user that will run the server. It exits with
+1 only if a required feature is missing.`,
 		Example: "  ten doctor\n  ten doctor --port 80 --data-dir /srv/ten",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list []api.Capability
-			_ = a.wait("looking at this machine", func() error { // fails in what it finds only
+			_ = a.wait("looking at this machine", func() error { // what fails is part of the list
 				list = a.examine(cmd.Context(), port)
 				return nil
 			})
@@ -39,15 +39,15 @@ with 1 only if something is missing that 'ten serve' can't do without.`,
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&port, "port", port, "the HTTP port that is meant to be used")
+	cmd.Flags().IntVar(&port, "port", port, "HTTP port to check")
 	return cmd
 }
 
-// examine finds out everything that doctor tells.
+// examine returns everything that doctor prints.
 func (a *app) examine(ctx context.Context, port int) []api.Capability {
 	list := a.examineMachine(ctx, port)
 	if a.hooks.Capabilities != nil {
-		dir, _ := a.dataDirectory() // examineMachine told what is wrong with it
+		dir, _ := a.dataDirectory() // examineMachine reports its error
 		list = append(list, a.hooks.Capabilities(ctx, dir)...)
 	}
 	return list
@@ -69,7 +69,7 @@ func (a *app) printCapabilities(list []api.Capability) error {
 		}
 		t.rows = append(t.rows, []string{mark, c.Name, c.Detail})
 	}
-	if err := t.write(a.stdout, a.tableWidth(), a.colors()); err != nil {
+	if err := a.printTable(t); err != nil {
 		return err
 	}
 	if err := a.printFixes(list); err != nil {
@@ -81,7 +81,7 @@ func (a *app) printCapabilities(list []api.Capability) error {
 	return a.printf("\n'ten serve' works here.\n")
 }
 
-// printFixes tells what to do about what is missing, the same thing once.
+// printFixes says how to get what is missing, and each cure once.
 func (a *app) printFixes(list []api.Capability) error {
 	names := map[string][]string{}
 	var fixes []string
@@ -111,7 +111,7 @@ func markStyle(mark string) string {
 	return map[string]string{"ok": styleGreen, "no": styleYellow, "needed": styleRed}[mark]
 }
 
-// found is a capability that is there; lacking one that is not.
+// found makes a capability that the machine has, lacking one that it lacks.
 func found(name, detail string, args ...any) api.Capability {
 	return api.Capability{Name: name, OK: true, Detail: fmt.Sprintf(detail, args...)}
 }
@@ -120,7 +120,7 @@ func lacking(name, fix, detail string, args ...any) api.Capability {
 	return api.Capability{Name: name, Detail: fmt.Sprintf(detail, args...), Fix: fix}
 }
 
-// needed marks a capability as one that ten serve can't do without.
+// needed marks a capability as one that 'ten serve' can't do without.
 func needed(c api.Capability) api.Capability {
 	c.Required = true
 	return c

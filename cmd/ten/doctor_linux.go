@@ -28,9 +28,9 @@ const (
 	leastDisk         = api.Size(256) * api.MiB // the 64 MiB reserve, a snapshot and some logs
 )
 
-// examineMachine finds out what the kernel, the file system and the network offer.
+// examineMachine looks at the kernel, the file system and the network.
 func (a *app) examineMachine(ctx context.Context, port int) []api.Capability {
-	list := []api.Capability{checkKernel(), checkCgroups("/sys/fs/cgroup"), a.checkPort(ctx, port), checkInstancePorts("/proc/net/tcp", "/proc/net/tcp6")}
+	list := []api.Capability{checkKernel(), checkCgroups("/sys/fs/cgroup"), a.checkPort(ctx, port), checkInstancePorts("/proc/net")}
 	dir, err := a.dataDirectory()
 	if err != nil {
 		list = append(list, needed(lacking("data directory", "name one with --data-dir", "%v", err)))
@@ -44,20 +44,20 @@ func (a *app) examineMachine(ctx context.Context, port int) []api.Capability {
 	return list
 }
 
-// checkService looks whether systemd can start the installed service anew while its programs run;
-// not ok if there is none, or if it is root's, which always can be.
+// checkService reports whether systemd can restart the installed service while its programs run. It is
+// not ok if there is no service, or if root runs it: then systemd always can.
 func checkService(ctx context.Context) (c api.Capability, ok bool) {
 	properties, err := exec.CommandContext(ctx, "systemctl", "show", "tenement.service",
 		"--property=LoadState,User,KillMode,Delegate,DelegateSubgroup").Output()
 	if err != nil {
-		return c, false // no systemd, and so no service of its
+		return c, false // without systemd there is no service
 	}
 	return serviceOf(string(properties))
 }
 
-// serviceOf judges by what systemd says of the service. A server of another user than root makes its
-// control groups below the service's own. That one then takes no process any more, which is where
-// systemd puts a new server, unless it knows of a subgroup for it.
+// serviceOf reads systemd's properties of the service. A server of another user than root makes its
+// control groups below the service's own group, which then takes no more processes. systemd starts a
+// new server in that group, unless DelegateSubgroup names another.
 func serviceOf(properties string) (c api.Capability, ok bool) {
 	const name = "restart of the service"
 	is := make(map[string]string)
@@ -80,7 +80,7 @@ func serviceOf(properties string) (c api.Capability, ok bool) {
 	}
 }
 
-// checkKernel wants pidfds that can be waited for, by which instances are found again.
+// checkKernel wants pidfds that can be waited for: by them ten finds its instances again.
 func checkKernel() api.Capability {
 	var u unix.Utsname
 	if err := unix.Uname(&u); err != nil {
@@ -98,7 +98,7 @@ func kernelOf(release string) api.Capability {
 	m, err1 := strconv.Atoi(major)
 	n, err2 := strconv.Atoi(minor)
 	if err := errors.Join(err1, err2); err != nil {
-		return needed(found("kernel", "%s", release)) // a name like no other; it may well do
+		return needed(found("kernel", "%s", release)) // an unusual name: it may well work
 	}
 	if m < 5 || m == 5 && n < 4 {
 		return needed(lacking("kernel", "upgrade to Linux 5.4 or later", "%s", release))
@@ -106,7 +106,7 @@ func kernelOf(release string) api.Capability {
 	return needed(found("kernel", "%s", release))
 }
 
-// checkCgroups looks for version 2, which enforces the limits of services.
+// checkCgroups looks for version 2, by which ten enforces the limits of services.
 func checkCgroups(root string) api.Capability {
 	const name = "cgroups v2"
 	b, err := os.ReadFile(filepath.Join(root, "cgroup.controllers"))
@@ -133,7 +133,7 @@ func checkCgroups(root string) api.Capability {
 	return found(name, "controllers %s", strings.Join(have, ", "))
 }
 
-// checkPort wants the HTTP port, unless it is this machine's ten that has it.
+// checkPort wants the HTTP port to be free, or in use by this machine's ten.
 func (a *app) checkPort(ctx context.Context, port int) api.Capability {
 	name := "port " + strconv.Itoa(port)
 	var lc net.ListenConfig
@@ -167,28 +167,19 @@ func (a *app) checkPort(ctx context.Context, port int) api.Capability {
 	}
 }
 
-// checkInstancePorts counts who listens among the ports that instances get.
-func checkInstancePorts(tables ...string) api.Capability {
+// checkInstancePorts counts the free ones of the ports that instances get. Net is a directory as
+// /proc/net is.
+func checkInstancePorts(net string) api.Capability {
 	const total = lastInstancePort - firstInstancePort + 1
 	name := fmt.Sprintf("ports %d-%d", firstInstancePort, lastInstancePort)
 	taken := map[int]bool{}
-	for _, path := range tables {
-		f, err := os.Open(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // no IPv6
+	err := listeners.Each(net, func(l listeners.Listener) {
+		if p := int(l.Addr.Port()); firstInstancePort <= p && p <= lastInstancePort {
+			taken[p] = true
 		}
-		if err != nil {
-			return lacking(name, "", "%v", err)
-		}
-		err = listeners.Parse(f, func(l listeners.Listener) {
-			if p := int(l.Addr.Port()); firstInstancePort <= p && p <= lastInstancePort {
-				taken[p] = true
-			}
-		})
-		_ = f.Close() // only read
-		if err != nil {
-			return lacking(name, "", "%v", err)
-		}
+	})
+	if err != nil {
+		return lacking(name, "", "%v", err)
 	}
 	if free := total - len(taken); free < fewPorts {
 		return needed(lacking(name, "end programs that listen on these ports", "only %d of %d free", free, total))
@@ -196,7 +187,7 @@ func checkInstancePorts(tables ...string) api.Capability {
 	return needed(found(name, "%d of %d free", total-len(taken), total))
 }
 
-// checkDataDir wants a directory that this user can write, or can make.
+// checkDataDir wants a directory that this user can write to or make.
 func checkDataDir(dir string) api.Capability {
 	const name = "data directory"
 	at := existing(dir)
@@ -229,7 +220,7 @@ func checkDisk(dir string) api.Capability {
 	return needed(found(name, "%s free", rough(free)))
 }
 
-// checkFiles looks at the hard limit, to which Go raises the soft one by itself.
+// checkFiles looks at the hard limit: Go raises the soft one to it.
 func checkFiles() api.Capability {
 	const name = "open files"
 	var l unix.Rlimit
@@ -252,7 +243,7 @@ func existing(dir string) string {
 	}
 }
 
-// plain is an error's cause without the name of a temporary file.
+// plain returns an error's cause, without the name of a temporary file.
 func plain(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err
@@ -260,7 +251,7 @@ func plain(err error) error {
 	return err
 }
 
-// rough tells a size in the unit that people would.
+// rough writes a size as people do, with one decimal place.
 func rough(n api.Size) string {
 	for _, u := range []struct {
 		name string

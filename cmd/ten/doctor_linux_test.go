@@ -74,7 +74,7 @@ func TestInstancePorts(t *testing.T) {
 	if err := os.WriteFile(file, []byte(head+rows), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := checkInstancePorts(file, filepath.Join(t.TempDir(), "no-ipv6"))
+	c := checkInstancePorts(filepath.Dir(file)) // without IPv6
 	if !c.OK || c.Detail != "10000 of 10001 free" {
 		t.Errorf("%+v", c)
 	}
@@ -85,7 +85,7 @@ func TestInstancePorts(t *testing.T) {
 	if err := os.WriteFile(file, []byte(head+many.String()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if c := checkInstancePorts(file); c.OK || !c.Required {
+	if c := checkInstancePorts(filepath.Dir(file)); c.OK || !c.Required {
 		t.Errorf("%+v", c)
 	}
 }

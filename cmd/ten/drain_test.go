@@ -33,6 +33,21 @@ func TestDrainWaits(t *testing.T) {
 	}
 }
 
+func TestDrainReportsFailedReplacement(t *testing.T) {
+	for _, unable := range []bool{false, true} {
+		w := newWorld(t)
+		w.server.grow("well")
+		w.server.plan = nil
+		in := w.server.instances[1]
+		in.Previous, in.Node = &api.Previous{Node: "n2"}, "n3"
+		in.Observed.State, in.Observed.Reason, in.Observed.Unable = api.StateFailed, "no database", unable
+		_, stderr, code := w.run(t.Context(), "node", "drain", "n2")
+		if code != exitFailed || !strings.Contains(stderr, "notes:bob has failed on its new node: no database") {
+			t.Errorf("exit %d: %s", code, stderr)
+		}
+	}
+}
+
 func TestDrainInterrupted(t *testing.T) {
 	w := newWorld(t)
 	w.server.grow("well")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 // The exit codes; see `ten help exit-codes`.
@@ -26,20 +27,20 @@ const (
 	exitInterrupted = 130
 )
 
-const exitCodesHelp = `The exit code of ten tells what came of the command:
+const exitCodesHelp = `ten exits with one of these codes:
 
     0  it worked
-    1  it did not, for a reason that has no code of its own
+    1  it failed, and no other code applies
     2  wrong usage, or input that breaks a rule, the configuration included
     3  no such service, instance, fleet, node or token
-    4  a wait ran out: nothing is known about how it ends
+    4  a wait timed out, and the outcome is unknown
     5  no token, a wrong one, or one that may not do this
     6  no server could be reached, or the server is not available now
-    7  the state of things forbids it: a limit, a revision that is not current
-    8  an instance could not be started; its logs say why
+    7  a conflict: a limit is reached, or a revision is not current
+    8  an instance could not be started, or a rollout went back or halted
   130  interrupted (Ctrl-C)
 
-'ten health' also exits with 1 when something is not well, 'ten doctor' when
+'ten health' also exits with 1 when it finds a problem. 'ten doctor' does so when
 'ten serve' would not work.`
 
 // usageError is an error about the command line itself.
@@ -51,12 +52,6 @@ type usageError struct {
 func (e *usageError) Error() string { return e.err.Error() }
 func (e *usageError) Unwrap() error { return e.err }
 
-// inputError is an error about what was read, not about the command line.
-type inputError struct{ err error }
-
-func (e *inputError) Error() string { return e.err.Error() }
-func (e *inputError) Unwrap() error { return e.err }
-
 // hintError carries what to do about an error.
 type hintError struct {
 	err  error
@@ -66,7 +61,7 @@ type hintError struct {
 func (e *hintError) Error() string { return e.err.Error() }
 func (e *hintError) Unwrap() error { return e.err }
 
-// toldError is an error that the output tells already; it only decides the exit code.
+// toldError is an error that was printed already. It only decides the exit code.
 type toldError struct{ err error }
 
 func (e *toldError) Error() string { return e.err.Error() }
@@ -78,10 +73,13 @@ func isCanceled(err error) bool { return errors.Is(err, context.Canceled) }
 
 // exitCode maps an error to the exit code.
 func exitCode(err error) int {
+	if code, ok := errors.AsType[commandExit](err); ok {
+		return int(code)
+	}
 	if _, ok := errors.AsType[*usageError](err); ok {
 		return exitUsage
 	}
-	if _, ok := errors.AsType[*inputError](err); ok {
+	if _, ok := errors.AsType[config.Problems](err); ok {
 		return exitUsage
 	}
 	if _, ok := errors.AsType[*client.UnreachableError](err); ok {
@@ -110,8 +108,8 @@ func exitCode(err error) int {
 	}
 }
 
-// printError tells an error on stderr: as a problem document with --json, else in words
-// with what to do about it.
+// printError prints an error on stderr, with what to do about it: in words, or as a problem document
+// with --json.
 func (a *app) printError(err error) {
 	if _, ok := errors.AsType[*toldError](err); ok {
 		return
@@ -126,7 +124,7 @@ func (a *app) printError(err error) {
 		a.note("%s", cleanJSON(b))
 		return
 	}
-	// The server's text may be several lines, of which some quote what a program printed.
+	// The server's text may have several lines, and may quote what a program printed.
 	for i, line := range strings.Split(strings.TrimSpace(message(err)), "\n") {
 		if i == 0 {
 			line = "error: " + line
@@ -145,7 +143,7 @@ func (a *app) printError(err error) {
 	}
 }
 
-// message is the error's text in words that a user of the command line knows.
+// message returns an error's text in words for users of the command line.
 func message(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -162,12 +160,6 @@ func problemOf(err error) api.Problem {
 		return p
 	}
 	code := api.CodeOf(err)
-	var fields []api.FieldError
-	if list, ok := errors.AsType[api.FieldErrors](err); ok {
-		fields = list
-	} else if one, ok := errors.AsType[*api.FieldError](err); ok {
-		fields = []api.FieldError{*one}
-	}
 	switch exitCode(err) {
 	case exitUsage:
 		code = api.CodeInvalid
@@ -176,10 +168,10 @@ func problemOf(err error) api.Problem {
 	case exitUnreachable:
 		code = api.CodeUnavailable
 	}
-	return api.Problem{Code: code, Status: code.Status(), Detail: message(err), Fields: fields}
+	return api.Problem{Code: code, Status: code.Status(), Detail: message(err), Fields: api.FieldsOf(err)}
 }
 
-// hint returns what to do about an error, as far as that is known.
+// hint returns what to do about an error; "" if that is not known.
 func (a *app) hint(err error) string {
 	if h, ok := errors.AsType[*hintError](err); ok {
 		return h.hint

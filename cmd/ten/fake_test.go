@@ -246,6 +246,17 @@ func (f *fakeServer) routeRest(mux *http.ServeMux) {
 			answer(w, f.services[0])
 		}
 	})
+	mux.HandleFunc("GET /api/services/notes/history", func(w http.ResponseWriter, _ *http.Request) {
+		answer(w, api.History{
+			Service:   f.services[0],
+			Revisions: []api.Revision{{Revision: 10, Status: api.RevisionPromoted, Instances: 4}, {Revision: 21, Status: api.RevisionRolling}},
+			Entries: []api.HistoryEntry{
+				{Index: 21, At: noon, Kind: api.HistoryRevision, Revision: 21, Rollout: 21, Text: "command"},
+				{Index: 22, At: noon, Kind: api.HistoryHalted, Revision: 21, Rollout: 21, Text: f.services[0].Rollout.Reason},
+			},
+		})
+	})
+	mux.HandleFunc("GET /api/jobs", func(w http.ResponseWriter, _ *http.Request) { answer(w, []api.JobStatus{}) })
 	mux.HandleFunc("GET /api/tokens", func(w http.ResponseWriter, _ *http.Request) { answer(w, f.tokens) })
 	mux.HandleFunc("DELETE /api/tokens/{id}", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
 	mux.HandleFunc("POST /api/tokens", f.createToken)

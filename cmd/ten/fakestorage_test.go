@@ -35,6 +35,17 @@ func (f *fakeServer) routeStorage(mux *http.ServeMux) {
 			answer(w, api.Storage{Service: in.Service, ID: in.ID, Used: 5000})
 		}
 	})
+	mux.HandleFunc("GET /api/instances/{ref}/diff", func(w http.ResponseWriter, r *http.Request) {
+		file := func(size api.Size) *api.DataFile { return &api.DataFile{Type: "file", Size: size, ChangedAt: noon} }
+		all := []api.DataDifference{
+			{Path: "notes.db", Present: file(api.MiB), Leftover: file(2 * api.MiB)},
+			{Path: "uploads", Leftover: &api.DataFile{Type: "directory", ChangedAt: noon}},
+		}
+		if r.FormValue("path") != "notes/alice" {
+			all = all[:0]
+		}
+		answer(w, all)
+	})
 	mux.HandleFunc("POST /api/instances/{ref}/adopt", func(w http.ResponseWriter, r *http.Request) {
 		if in := f.find(w, r); in != nil {
 			answer(w, in)

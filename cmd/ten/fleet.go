@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -25,7 +26,7 @@ func (a *app) fleetListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [SERVICE]", Aliases: []string{"list"}, Short: "List the fleets", Args: between(0, 1),
 		Example:           "  ten fleet ls\n  ten fleet ls notes",
-		ValidArgsFunction: a.completeService,
+		ValidArgsFunction: complete(1, a.serviceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			service := strings.Join(args, "")
 			var fleets []*api.Fleet
@@ -46,7 +47,7 @@ func (a *app) fleetListCommand() *cobra.Command {
 				a.note("no fleets; 'ten fleet set' makes one")
 				return nil
 			}
-			return fleetTable(fleets, instances).write(a.stdout, a.tableWidth(), a.colors())
+			return a.printTable(fleetTable(fleets, instances))
 		},
 	}
 }
@@ -99,28 +100,25 @@ func rulesText(p *api.PlacementRules) string {
 
 // fleetFlags are what `ten fleet set` can change.
 type fleetFlags struct {
-	replicas, weight           int
-	spreadBy, strategy         string
-	constraints, antiAffinity  []string
-	setReplicas, setWeight     bool
-	setSpread, setStrategy     bool
-	setConstraints, setAgainst bool
+	replicas, weight          int
+	spreadBy, strategy        string
+	constraints, antiAffinity []string
 }
 
 func (a *app) fleetSetCommand() *cobra.Command {
 	var o fleetFlags
 	cmd := &cobra.Command{
 		Use: "set SERVICE:NAME", Short: "Make or change a fleet",
-		Long: `Makes a fleet, or changes what the flags name and leaves the rest. Rules for the
-placement of a fleet, if it has any, replace those of its service. Returns once the
-change is stored; 'ten ps' shows how the instances start or stop.`,
+		Long: `Makes a fleet, or changes the settings that the flags name. A fleet's placement
+rules replace those of its service. The command returns once the change is
+stored. 'ten ps' shows the instances as they start or stop.`,
 		Example: "  ten fleet set notes:web --replicas 3\n" +
-			"  ten fleet set notes:web --spread-by zone --constraint 'zone = eu-1|eu-2' --constraint label.ssd",
+			"  ten fleet set notes:web --spread-by zone \\\n    --constraint 'zone = eu-1|eu-2' --constraint label.ssd",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeFleets,
+		ValidArgsFunction: complete(1, a.fleetNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.note(cmd)
-			return a.changeFleet(cmd, args[0], o.setReplicas, o.apply)
+			given := cmd.Flags().Changed
+			return a.changeFleet(cmd, args[0], given("replicas"), func(f *api.Fleet) error { return o.apply(given, f) })
 		},
 	}
 	f := cmd.Flags()
@@ -136,38 +134,30 @@ change is stored; 'ten ps' shows how the instances start or stop.`,
 	return cmd
 }
 
-// note takes down which flags were given.
-func (o *fleetFlags) note(cmd *cobra.Command) {
-	given := cmd.Flags().Changed
-	o.setReplicas, o.setWeight = given("replicas"), given("weight")
-	o.setSpread, o.setStrategy = given("spread-by"), given("strategy")
-	o.setConstraints, o.setAgainst = given("constraint"), given("anti-affinity")
-}
-
-// apply changes what the flags name.
-func (o *fleetFlags) apply(f *api.Fleet) error {
-	if o.setReplicas {
+// apply changes what the given flags name.
+func (o *fleetFlags) apply(given func(flag string) bool, f *api.Fleet) error {
+	if given("replicas") {
 		f.Replicas = o.replicas
 	}
-	if o.setWeight {
+	if given("weight") {
 		f.Weight = &o.weight
 	}
-	if !o.setSpread && !o.setStrategy && !o.setConstraints && !o.setAgainst {
+	if !slices.ContainsFunc([]string{"spread-by", "strategy", "constraint", "anti-affinity"}, given) {
 		return nil
 	}
 	if f.Placement == nil {
 		f.Placement = &api.PlacementRules{}
 	}
-	if o.setSpread {
+	if given("spread-by") {
 		f.Placement.SpreadBy = api.SpreadBy(o.spreadBy)
 	}
-	if o.setStrategy {
+	if given("strategy") {
 		f.Placement.Strategy = api.Strategy(o.strategy)
 	}
-	if o.setAgainst {
+	if given("anti-affinity") {
 		f.Placement.AntiAffinity = withoutEmpty(o.antiAffinity)
 	}
-	if !o.setConstraints {
+	if !given("constraint") {
 		return nil
 	}
 	f.Placement.Constraints = nil
@@ -193,11 +183,11 @@ func withoutEmpty(list []string) (out []string) {
 func (a *app) scaleCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "scale SERVICE:NAME N", Short: "Set how many instances a fleet has",
-		Long: "Sets how many instances a fleet has. 'ten fleet set' makes a fleet. Those with the highest\n" +
-			"numbers go first.",
+		Long: `Sets how many instances a fleet has. The instances with the highest numbers are
+removed first. 'ten fleet set' makes a fleet.`,
 		Example:           "  ten scale notes:web 5",
 		Args:              between(2, 2),
-		ValidArgsFunction: a.completeFleets,
+		ValidArgsFunction: complete(1, a.fleetNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := strconv.Atoi(args[1])
 			if err != nil || n < 0 {
@@ -208,8 +198,8 @@ func (a *app) scaleCommand() *cobra.Command {
 	}
 }
 
-// changeFleet changes a fleet, however often others change it meanwhile; with create it is
-// made if there is none.
+// changeFleet changes a fleet. When somebody else changes it at the same time, it tries again. With
+// create it makes a fleet that does not exist.
 func (a *app) changeFleet(cmd *cobra.Command, name string, create bool, change func(*api.Fleet) error) error {
 	ref, err := fleetRef(name)
 	if err != nil {
@@ -218,8 +208,7 @@ func (a *app) changeFleet(cmd *cobra.Command, name string, create bool, change f
 	var out *api.Fleet
 	var staying []string
 	err = a.call(cmd.Context(), "changing "+name, answerTime, func(ctx context.Context, c *client.Client) error {
-		const attempts = 5
-		for attempt := 1; ; attempt++ {
+		return unlessStale(func() error {
 			f, err := c.Fleet(ctx, ref)
 			if api.CodeOf(err) == api.CodeNotFound && create {
 				f, err = &api.Fleet{Service: ref.Service, Name: ref.ID}, nil
@@ -235,26 +224,21 @@ func (a *app) changeFleet(cmd *cobra.Command, name string, create bool, change f
 				staying = storing(ctx, c, ref.Service, func(in *api.Instance) bool { return in.Fleet == ref.ID && !f.Has(in.Ref()) })
 			}
 			out, err = c.PutFleet(ctx, f, &revision)
-			if api.CodeOf(err) != api.CodeStaleRevision || attempt == attempts {
-				return err
-			}
-		}
+			return err
+		})
 	})
 	switch {
 	case api.CodeOf(err) == api.CodeNotFound && !create:
 		return &hintError{err: err, hint: "'ten fleet set " + cleanText(name) + " --replicas N' makes it"}
 	case err != nil:
 		return lookUp(err, seeFleets)
-	case a.json:
-		return a.printJSON(out)
 	}
 	a.noteStaying(staying, "ten storage gc "+ref.Service)
-	switch out.Replicas {
-	case 1:
-		return a.printf("%s has 1 instance\n", out.Ref())
-	default:
-		return a.printf("%s has %d instances\n", out.Ref(), out.Replicas)
+	instances := "instances"
+	if out.Replicas == 1 {
+		instances = "instance"
 	}
+	return a.printResult(out, "%s has %d %s", out.Ref(), out.Replicas, instances)
 }
 
 func fleetRef(name string) (api.Ref, error) {
@@ -272,7 +256,7 @@ func (a *app) fleetRemoveCommand() *cobra.Command {
 		Long:              "Removes a fleet, and stops and removes its instances.\n" + dataStay + "\n" + untilUnrouted,
 		Example:           "  ten fleet rm notes:web",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeFleets,
+		ValidArgsFunction: complete(1, a.fleetNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ref, err := fleetRef(args[0])
 			if err != nil {
@@ -281,18 +265,15 @@ func (a *app) fleetRemoveCommand() *cobra.Command {
 			var routes, staying []string
 			err = a.call(cmd.Context(), "removing "+args[0], answerTime, func(ctx context.Context, c *client.Client) error {
 				staying = storing(ctx, c, ref.Service, func(in *api.Instance) bool { return in.Fleet == ref.ID })
-				if now {
-					return c.DeleteFleet(client.Now(ctx), ref, nil)
-				}
-				err := c.DeleteFleet(ctx, ref, nil)
-				routes = stillServed(ctx, c, ref, err)
+				var err error
+				routes, err = removeServing(ctx, c, ref, now, func(ctx context.Context) error { return c.DeleteFleet(ctx, ref, nil) })
 				return err
 			})
-			if err != nil || a.json {
+			if err != nil {
 				return lookUp(err, seeFleets)
 			}
 			a.noteStaying(staying, "ten storage gc "+ref.Service)
-			return a.printf("%s\n", removed(ref, routes))
+			return a.printResult(nil, "%s", removed(ref, routes))
 		},
 	}
 	cmd.Flags().BoolVar(&now, "now", false, endNow)

@@ -2,28 +2,16 @@ package main
 
 import (
 	"cmp"
+	"maps"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/config"
 )
-
-// serving is what a server that has just begun to answer serves.
-type serving struct {
-	File      string // the configuration; "" when there is none
-	DataDir   string
-	Near      string // the data directory as it may be called from where the server was started
-	Program   string // how this binary was called
-	Domain    string
-	Host      string // at which it is reached; the domain, unless that leads elsewhere
-	Port      int
-	Open      bool // other machines reach the port
-	Services  []*api.Service
-	Instances []api.Ref
-	Routes    map[string]string // host or host/path → service
-}
 
 // How much the guide lists.
 const (
@@ -31,11 +19,12 @@ const (
 	mostInstances = 3 // of a service
 )
 
-// guide tells somebody at a terminal where to go from here.
-func (a *app) guide(s serving) {
+// guide tells somebody at a terminal what a server with this configuration serves, and where to go
+// from here. Program is how this binary was called.
+func (a *app) guide(cfg *config.Config, program string) {
 	var b strings.Builder
 	b.WriteByte('\n')
-	hosts := s.hosts()
+	hosts := hostsOf(cfg)
 	width := 0
 	for _, h := range hosts {
 		width = max(width, cells(h[0]))
@@ -46,20 +35,18 @@ func (a *app) guide(s serving) {
 	if len(hosts) > 0 {
 		b.WriteByte('\n')
 	}
-	if len(hosts) > 0 && s.Host != "" && s.Host != s.Domain {
-		text := "*." + s.Domain + " leads to 127.0.0.1, not here: curl -H 'Host: NAME' " + s.url("", "")
+	if len(hosts) > 0 && cfg.Host() != cfg.Domain {
+		text := "*." + cfg.Domain + " leads to 127.0.0.1, not here: curl -H 'Host: NAME' " + urlOf(cfg, "", "")
 		b.WriteString(wrap(text, a.tableWidth(), "  ", "  ") + "\n\n")
 	}
-	file := cmp.Or(s.File, "none found; 'ten init' writes a tenement.toml")
-	flag := ""
-	if dir, err := a.directory(""); err != nil || dir != s.DataDir {
-		flag = " --data-dir " + shellWord(s.Near)
+	ten := shellWord(program)
+	if dir, err := a.directory(""); err != nil || dir != cfg.DataDir {
+		ten += " --data-dir " + shellWord(near(cfg.DataDir, program))
 	}
-	ten := shellWord(s.Program) + flag
 	for _, line := range [][2]string{
-		{"config", file},
-		{"data", s.DataDir},
-		{"API", s.url("", "/api/openapi.json")},
+		{"config", cmp.Or(cfg.File, "none found; 'ten init' writes a tenement.toml")},
+		{"data", cfg.DataDir},
+		{"API", urlOf(cfg, "", "/api/openapi.json")},
 		{"look", "in another terminal: " + ten + " ps"},
 		{"logs", "what the programs print: " + ten + " logs -f"},
 		{"token", "for the API: " + ten + " token-gen"},
@@ -68,23 +55,50 @@ func (a *app) guide(s serving) {
 		begin := "  " + line[0] + strings.Repeat(" ", 8-len(line[0]))
 		b.WriteString(wrap(line[1], a.tableWidth(), begin, strings.Repeat(" ", len(begin))) + "\n")
 	}
-	_ = a.printf("%s\n", b.String()) // advice that nobody gets is no reason to stop
+	_ = a.printf("%s\n", b.String()) // the server runs on without the advice
 }
 
-// hosts pairs what can be asked with what answers.
-func (s *serving) hosts() [][2]string {
-	var out [][2]string
-	for _, route := range sortedKeys(s.Routes) {
-		out = append(out, [2]string{s.url(route, ""), s.Routes[route] + ", by [routing]"})
+// near returns a directory as it may be named beside the program: below the working directory by a
+// relative path, unless the program has an absolute one.
+func near(dir, program string) string {
+	if wd, err := os.Getwd(); err == nil && !filepath.IsAbs(program) {
+		if rel, err := filepath.Rel(wd, dir); err == nil && filepath.IsLocal(rel) {
+			return rel
+		}
 	}
-	for _, svc := range s.Services {
+	return dir
+}
+
+// routesOf returns the service for each host and path of [routing].
+func routesOf(cfg *config.Config) map[string]string {
+	routes := map[string]string{}
+	if cfg.Routing.Default != "" {
+		routes[cfg.Domain] = cfg.Routing.Default
+	}
+	for name, service := range cfg.Routing.Subdomain {
+		routes[name+"."+cfg.Domain] = service
+	}
+	for path, service := range cfg.Routing.Path {
+		routes[cfg.Domain+"/"+strings.Trim(strings.TrimSuffix(path, "*"), "/")+"/"] = service
+	}
+	return routes
+}
+
+// hostsOf returns pairs of an address and what answers there.
+func hostsOf(cfg *config.Config) [][2]string {
+	var out [][2]string
+	routes := routesOf(cfg)
+	for _, route := range slices.Sorted(maps.Keys(routes)) {
+		out = append(out, [2]string{urlOf(cfg, route, ""), routes[route] + ", by [routing]"})
+	}
+	for _, svc := range cfg.Services {
 		n := 0
-		for _, ref := range s.Instances {
+		for _, ref := range cfg.Instances {
 			if ref.Service != svc.Name {
 				continue
 			}
 			if n++; n <= mostInstances {
-				out = append(out, [2]string{s.url(ref.ID+"."+ref.Service+"."+s.Domain, "/"), ref.String()})
+				out = append(out, [2]string{urlOf(cfg, ref.ID+"."+ref.Service+"."+cfg.Domain, "/"), ref.String()})
 			}
 		}
 		if more := n - mostInstances; more > 0 {
@@ -92,9 +106,9 @@ func (s *serving) hosts() [][2]string {
 		}
 		switch {
 		case n > 1:
-			out = append(out, [2]string{s.url(svc.Name+"."+s.Domain, "/"), "all instances of " + svc.Name + ", by weight"})
+			out = append(out, [2]string{urlOf(cfg, svc.Name+"."+cfg.Domain, "/"), "all instances of " + svc.Name + ", by weight"})
 		case n == 0 && svc.SpawnOnRequest:
-			out = append(out, [2]string{s.url("ID."+svc.Name+"."+s.Domain, "/"), "makes an instance of " + svc.Name})
+			out = append(out, [2]string{urlOf(cfg, "ID."+svc.Name+"."+cfg.Domain, "/"), "makes an instance of " + svc.Name})
 		}
 	}
 	if more := len(out) - mostHosts; more > 0 {
@@ -103,23 +117,14 @@ func (s *serving) hosts() [][2]string {
 	return out
 }
 
-// url is the address of a host, by default the root domain.
-func (s *serving) url(host, path string) string {
-	host, below, _ := strings.Cut(cmp.Or(host, s.Host, s.Domain), "/")
+// urlOf returns the address of a host that a server serves, by default of the root domain.
+func urlOf(cfg *config.Config, host, path string) string {
+	host, below, _ := strings.Cut(cmp.Or(host, cfg.Host()), "/")
 	if below != "" {
 		path = "/" + below
 	}
-	if s.Port != 80 {
-		host = net.JoinHostPort(host, strconv.Itoa(s.Port))
+	if cfg.Port != 80 {
+		host = net.JoinHostPort(host, strconv.Itoa(cfg.Port))
 	}
 	return "http://" + host + cmp.Or(path, "/")
-}
-
-func sortedKeys[V any](m map[string]V) []string {
-	out := make([]string, 0, len(m))
-	for k := range m {
-		out = append(out, k)
-	}
-	slices.Sort(out)
-	return out
 }

@@ -7,16 +7,16 @@ import (
 	"syscall"
 )
 
-// onHangup calls end when the terminal that ten was started at is closed: what runs there ends
-// with it, as by Ctrl-C. Without a terminal SIGHUP is what many services read their configuration
-// for; it ends nothing. Under nohup it does not arrive. What it returns stops that.
+// onHangup calls end when the user closes the terminal that ten was started at: that ends ten, as
+// Ctrl-C does. Without a terminal SIGHUP ends nothing: many services read their configuration for it,
+// and ten only logs what to do instead. Under nohup SIGHUP is ignored. Stop ends the handling.
 func onHangup(log *slog.Logger, end func()) (stop func()) {
 	if signal.Ignored(syscall.SIGHUP) {
 		return func() {}
 	}
 	tty, err := os.OpenFile("/dev/tty", os.O_RDONLY|syscall.O_NOCTTY, 0)
 	atTerminal := err == nil
-	_ = tty.Close() // of none it is an error
+	_ = tty.Close() // an error if there is none
 	hup, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(hup, syscall.SIGHUP)
 	go func() {
@@ -26,7 +26,7 @@ func onHangup(log *slog.Logger, end func()) (stop func()) {
 				end()
 				return
 			}
-			log.Warn("SIGHUP changes nothing: 'ten upgrade' has the configuration read again")
+			log.Warn("SIGHUP changes nothing: 'ten reload' reads the configuration again")
 		}
 	}()
 	return func() {

@@ -14,27 +14,34 @@ import (
 
 func (a *app) healthCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "health [SERVICE:ID]", Short: "Tell whether all is well",
-		Long: `Tells what is wrong in the cluster, and how the instances do that run: or how one does. Exits
-with 1 if something is not well: a node that is not up, no leader, or none if one more node
-fails; a changed service that does not work; an instance that is unhealthy, waits to be
-started again, has failed, is lost with its node, or has no node that can take it. What is
-starting is waited for, for half a minute at most. REASON also tells of a program that runs and
-has used up its storage quota, or that is held back because it prints too much.`,
+		Use: "health [SERVICE[:ID]]", Short: "Check the cluster and its instances",
+		Long: `Shows the problems of the cluster and the health of the running instances, or
+only the health of a service or an instance. It waits up to 30 seconds for
+instances that are starting. REASON also says when a program has used up its
+storage quota, or is slowed down because it prints too much.
+
+The command exits with 1 if a node is not up, the cluster has no leader, one
+more failure would leave it without a leader, or a rollout has halted. It also
+exits with 1 if an instance is unhealthy, waits for a restart, has failed, is
+lost, or fits no node, and if the last run of a job has failed. A bundle that
+lacks copies counts too, as does a server without room for a push.`,
 		Example:           "  ten health\n  ten health notes:alice",
 		Args:              between(0, 1),
-		ValidArgsFunction: a.completeInstances(true),
+		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return a.healthOfAll(cmd.Context())
+				return a.healthOfAll(cmd.Context(), "")
+			}
+			if api.ValidName(args[0]) {
+				return a.healthOfAll(cmd.Context(), args[0])
 			}
 			ref, err := api.ParseRef(args[0])
 			if err != nil {
 				return refused(cmd, err)
 			}
 			var h *api.Health
-			err = a.call(cmd.Context(), "asking for the health of "+ref.String(), settleTime+answerTime, func(ctx context.Context, c *client.Client) error {
-				return a.settled(ctx, func() (settled bool, err error) {
+			err = a.call(cmd.Context(), "asking for the health of "+ref.String(), startLimit+answerTime, func(ctx context.Context, c *client.Client) error {
+				return a.poll(ctx, func() (done bool, err error) {
 					h, err = c.InstanceHealth(ctx, ref)
 					return err == nil && !h.Unsettled(), err
 				})
@@ -45,7 +52,7 @@ has used up its storage quota, or that is held back because it prints too much.`
 			if a.json {
 				err = a.printJSON(h)
 			} else {
-				err = a.healthTable("INSTANCE", []*api.Health{h}).write(a.stdout, a.tableWidth(), a.colors())
+				err = a.printTable(a.healthTable("INSTANCE", []*api.Health{h}))
 			}
 			return errors.Join(err, verdict([]*api.Health{h}))
 		},
@@ -53,16 +60,16 @@ has used up its storage quota, or that is held back because it prints too much.`
 }
 
 const (
-	// settleTime is how long what starts is waited for.
-	settleTime  = 30 * time.Second
-	settlePause = 250 * time.Millisecond
+	startLimit = 30 * time.Second // how long the command waits for what starts
+	pollPause  = 250 * time.Millisecond
 )
 
-// settled asks again until the answer is settled, or has had its time.
-func (a *app) settled(ctx context.Context, ask func() (settled bool, err error)) error {
-	end := time.NewTimer(settleTime)
+// poll asks again and again until it is done, for startLimit at most. That there was no more time is
+// no error.
+func (a *app) poll(ctx context.Context, ask func() (done bool, err error)) error {
+	end := time.NewTimer(startLimit)
 	defer end.Stop()
-	ticks, stop := a.tick(settlePause)
+	ticks, stop := a.tick(pollPause)
 	defer stop()
 	for {
 		if ok, err := ask(); ok || err != nil {
@@ -78,37 +85,41 @@ func (a *app) settled(ctx context.Context, ask func() (settled bool, err error))
 	}
 }
 
-func (a *app) healthOfAll(ctx context.Context) error {
+// healthOfAll prints the health of a service, or of the whole cluster for "".
+func (a *app) healthOfAll(ctx context.Context, service string) error {
 	var problems, list []*api.Health
 	var nodes int
-	err := a.call(ctx, "asking for the health of all", settleTime+answerTime, func(ctx context.Context, c *client.Client) error {
+	err := a.call(ctx, "asking for the health of all", startLimit+answerTime, func(ctx context.Context, c *client.Client) error {
 		if _, err := c.ServerHealth(ctx); err != nil {
 			return err
 		}
-		err := a.settled(ctx, func() (bool, error) {
-			instances, err := c.Instances(ctx, client.InstanceQuery{})
+		err := a.poll(ctx, func() (bool, error) {
+			instances, err := c.Instances(ctx, client.InstanceQuery{Service: service})
 			list = healthOf(instances)
 			return !slices.ContainsFunc(list, (*api.Health).Unsettled), err
 		})
-		if err != nil {
-			return err
-		}
-		status, err := c.Cluster(ctx)
-		if api.CodeOf(err) == api.CodeForbidden {
-			return nil // a tenant, whom the cluster does not concern
+		if err == nil {
+			problems, err = jobProblems(ctx, c, service)
 		}
 		if err != nil {
 			return err
 		}
-		nodes = len(status.Members)
-		for _, h := range status.Problems(a.now()) {
-			problems = append(problems, &h)
-		}
-		for _, s := range rollouts(ctx, c, "") {
+		for _, s := range rollouts(ctx, c, service) {
 			if p := s.Problem(); p != nil {
 				problems = append(problems, p)
 			}
 		}
+		status, err := c.Cluster(ctx)
+		if api.CodeOf(err) == api.CodeForbidden {
+			return nil // a tenant may not see the cluster
+		}
+		if err != nil {
+			return err
+		}
+		if service == "" {
+			nodes = len(status.Members)
+		}
+		problems = append(problemsAbout(service, status.Problems(a.now())), problems...)
 		return nil
 	})
 	if err != nil {
@@ -122,18 +133,28 @@ func (a *app) healthOfAll(ctx context.Context) error {
 		a.noteWell(list, nodes)
 	}
 	if len(problems) > 0 {
-		err = a.healthTable("CLUSTER", problems).write(a.stdout, a.tableWidth(), a.colors())
+		err = a.printTable(a.healthTable("CLUSTER", problems))
 		if len(list) > 0 {
 			err = errors.Join(err, a.printf("\n"))
 		}
 	}
 	if len(list) > 0 {
-		err = errors.Join(err, a.healthTable("INSTANCE", list).write(a.stdout, a.tableWidth(), a.colors()))
+		err = errors.Join(err, a.printTable(a.healthTable("INSTANCE", list)))
 	}
 	return errors.Join(err, bad)
 }
 
-// noteWell sums up that nothing is unwell. What has missed a check or two may become so.
+// problemsAbout returns the problems of a service, or all for "".
+func problemsAbout(service string, all []api.Health) (problems []*api.Health) {
+	for _, h := range all {
+		if service == "" || h.About == "service "+service {
+			problems = append(problems, &h)
+		}
+	}
+	return problems
+}
+
+// noteWell says that nothing has failed, and what may fail soon.
 func (a *app) noteWell(list []*api.Health, nodes int) {
 	degraded, hindered := 0, 0
 	for _, h := range list {
@@ -156,7 +177,7 @@ func (a *app) noteWell(list []*api.Health, nodes int) {
 	}
 }
 
-// healthOf tells how those do that run, or should.
+// healthOf returns the health of the instances that run, or should run.
 func healthOf(instances []*api.Instance) []*api.Health {
 	var list []*api.Health
 	for _, in := range instances {
@@ -188,7 +209,7 @@ func (a *app) healthTable(title string, list []*api.Health) *table {
 	return t
 }
 
-// healthWord sums a health up. What has no program is neither healthy nor not.
+// healthWord returns a health as one word; "-" for an instance without a program.
 func healthWord(h *api.Health) string {
 	switch {
 	case h.Healthy:
@@ -213,7 +234,7 @@ func healthStyle(word string) string {
 	}[word]
 }
 
-// verdict is the error that makes the command exit with 1.
+// verdict returns the error that makes the command exit with 1; nil if all is well.
 func verdict(list []*api.Health) error {
 	if slices.ContainsFunc(list, func(h *api.Health) bool { return h.Unwell() || h.Unsettled() }) {
 		return errUnwell

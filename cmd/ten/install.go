@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/install"
 )
 
@@ -28,9 +29,9 @@ func (a *app) installCommand() *cobra.Command {
 	var o installFlags
 	cmd := &cobra.Command{
 		Use: "install", Short: "Install 'ten serve' as a service of this machine",
-		Long: `Copies this binary to ` + install.Program + ` and has systemd run it, with a configuration
-that it writes if there is none yet. When the service runs already it is replaced without
-a failed request, and no instance restarts. If anything fails the machine is left as it was.`,
+		Long: `Copies this binary to /usr/local/bin/ten and makes systemd run it. The command
+writes a configuration if there is none. It replaces a running service without a
+failed request, and no instance restarts. It undoes its changes if a step fails.`,
 		Example: "  ten install --domain example.com --dry-run\n  sudo ten install --domain example.com --caddy",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -38,7 +39,10 @@ a failed request, and no instance restarts. If anything fails the machine is lef
 				return fmt.Errorf("ten install needs Linux, this is %s", runtime.GOOS)
 			}
 			machine := a.hooks.Machine(cmd.Context())
-			steps, s, err := a.planInstall(cmd, o, machine)
+			if machine.FromPackage() {
+				return &hintError{err: errPackaged, hint: "edit " + machine.Config() + ", then run 'systemctl restart tenement'; 'ten caddy --install' adds HTTPS"}
+			}
+			steps, cfg, err := a.planInstall(cmd, o, machine)
 			if err != nil {
 				return err
 			}
@@ -48,10 +52,10 @@ a failed request, and no instance restarts. If anything fails the machine is lef
 			if err := a.apply(cmd.Context(), "installing", machine, steps); err != nil {
 				return err
 			}
-			if o.caddy && s.Open {
-				a.note("port %d is open to all, past Caddy: put http_bind = \"127.0.0.1\" below [settings] in %s, then 'systemctl restart tenement'", s.Port, s.File)
+			if o.caddy && cfg.Open() {
+				a.note("port %d is open to all, past Caddy: put http_bind = \"127.0.0.1\" below [settings] in %s, then 'systemctl restart tenement'", cfg.Port, cfg.File)
 			}
-			return a.printInstallation(s, o.caddy || machine.BehindCaddy())
+			return a.printInstallation(cfg, o.caddy || machine.BehindCaddy())
 		},
 	}
 	f := cmd.Flags()
@@ -59,7 +63,7 @@ a failed request, and no instance restarts. If anything fails the machine is lef
 	f.StringVar(&o.domain, "domain", "", "`domain` under which the services are reached; needed unless there is a configuration")
 	f.IntVar(&o.port, "port", 8080, "HTTP port")
 	f.BoolVar(&o.caddy, "caddy", false, "put Caddy in front, which serves HTTPS: as 'ten caddy --install' does")
-	f.StringVar(&o.provider, "dns-provider", "", "with --caddy: `name` of who holds the domain's DNS entries, for wildcard certificates")
+	f.StringVar(&o.provider, "dns-provider", "", "with --caddy: `name` of the domain's DNS provider, for wildcard certificates")
 	f.StringVar(&o.program, "program", "", "`file` that this binary is copied to and runs from (default: "+install.Program+")")
 	f.BoolVar(&o.noWait, "no-wait", false, "return at once, also when the server can't serve yet")
 	f.BoolVar(&o.dryRun, "dry-run", false, "only print what would be done")
@@ -69,12 +73,12 @@ a failed request, and no instance restarts. If anything fails the machine is lef
 }
 
 // planInstall checks what was asked for, and the configuration, before anything is changed.
-func (a *app) planInstall(cmd *cobra.Command, o installFlags, machine install.Machine) ([]install.Step, *serving, error) {
-	config, err := filepath.Abs(cmp.Or(o.config, machine.Config()))
+func (a *app) planInstall(cmd *cobra.Command, o installFlags, machine install.Machine) ([]install.Step, *config.Config, error) {
+	file, err := filepath.Abs(cmp.Or(o.config, machine.Config()))
 	if err != nil {
 		return nil, nil, fmt.Errorf("find configuration: %w", err)
 	}
-	s, sample, err := a.settle(cmd, o, config)
+	cfg, sample, err := a.installedConfig(cmd, o, file)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -87,66 +91,67 @@ func (a *app) planInstall(cmd *cobra.Command, o installFlags, machine install.Ma
 		return nil, nil, err
 	}
 	steps, err := install.Plan(install.Options{
-		Self: self, Program: o.program, NoWait: o.noWait, Config: config, Sample: sample, DataDir: s.DataDir, Completions: scripts,
+		Self: self, Program: o.program, NoWait: o.noWait, Config: file, Sample: sample, DataDir: cfg.DataDir, Completions: scripts,
 	}, machine)
 	if err != nil {
 		return nil, nil, refused(cmd, err)
 	}
 	if !o.caddy {
-		return steps, s, nil
+		return steps, cfg, nil
 	}
-	front := install.Caddy{Domain: s.Domain, Port: s.Port, Provider: o.provider}
-	for _, service := range s.Services {
+	front := install.Caddy{Domain: cfg.Domain, Port: cfg.Port, Provider: o.provider}
+	for _, service := range cfg.Services {
 		front.Services = append(front.Services, service.Name)
 	}
 	more, err := a.planCaddy(cmd, front, machine, !o.dryRun, false)
-	return append(steps, more...), s, err
+	return append(steps, more...), cfg, err
 }
 
-// settle returns what the server will serve, and the configuration to write if there is
-// none. One that is there is left alone: flags that say something else are refused.
-func (a *app) settle(cmd *cobra.Command, o installFlags, config string) (s *serving, sample string, err error) {
-	given := serveOptions{Config: config, Domain: o.domain, DataDir: a.dataDir}
-	if cmd.Flags().Changed("port") {
-		given.Port = &o.port
-	}
-	_, err = os.Stat(config)
-	missing := notThere(err)
-	if missing {
-		given.Config = os.DevNull
+// installedConfig returns the configuration that the service will have, and the text of its file if
+// there is none yet. A file that exists is left alone: flags that say something else are refused.
+func (a *app) installedConfig(cmd *cobra.Command, o installFlags, file string) (cfg *config.Config, sample string, err error) {
+	given := config.Flags{Domain: o.domain, DataDir: a.dataDir, Port: givenInt(cmd, "port")}
+	if _, err := os.Stat(file); notThere(err) {
 		if o.domain == "" {
-			return nil, "", refused(cmd, fmt.Errorf("there is no %s yet: say --domain, and it is written", config))
+			return nil, "", refused(cmd, fmt.Errorf("there is no %s yet: say --domain, and it is written", file))
 		}
+		if cfg, err = a.loadAsService(os.DevNull, given); err != nil {
+			return nil, "", err
+		}
+		cfg.File = file
+		settings := map[string]any{"domain": cfg.Domain, "port": cfg.Port, "data_dir": cfg.DataDir}
+		if o.caddy {
+			cfg.HTTPBind = "127.0.0.1" // visitors come by Caddy
+			settings["http_bind"], settings["trusted_proxies"] = cfg.HTTPBind, []string{"127.0.0.1"}
+		}
+		return cfg, string(config.Sample("", "", settings)), nil
 	}
-	if s, err = a.hooks.Check(given); err != nil {
+	if cfg, err = a.loadAsService(file, given); err != nil {
 		return nil, "", err
 	}
-	if missing {
-		s.File, s.Open = config, s.Open && !o.caddy
-		settings := map[string]any{"domain": s.Domain, "port": s.Port, "data_dir": s.DataDir}
-		if o.caddy {
-			settings["trusted_proxies"] = []string{"127.0.0.1"}
-			settings["http_bind"] = "127.0.0.1" // visitors come by Caddy
-		}
-		return s, string(a.hooks.Sample("", "", settings)), nil
-	}
-	file, err := a.hooks.Check(serveOptions{Config: config})
+	written, err := a.loadAsService(file, config.Flags{})
 	if err != nil {
 		return nil, "", err
 	}
-	for _, setting := range []struct{ name, given, file string }{
-		{"domain", s.Domain, file.Domain},
-		{"port", strconv.Itoa(s.Port), strconv.Itoa(file.Port)},
-		{"data_dir", s.DataDir, file.DataDir},
+	for _, setting := range []struct{ name, given, written string }{
+		{"domain", cfg.Domain, written.Domain},
+		{"port", strconv.Itoa(cfg.Port), strconv.Itoa(written.Port)},
+		{"data_dir", cfg.DataDir, written.DataDir},
 	} {
-		if setting.given != setting.file {
+		if setting.given != setting.written {
 			return nil, "", &hintError{
-				err:  fmt.Errorf("%s exists and says %s = %s, not %s", config, setting.name, setting.file, setting.given),
+				err:  fmt.Errorf("%s exists and says %s = %s, not %s", file, setting.name, setting.written, setting.given),
 				hint: "change it there, or leave the flag out",
 			}
 		}
 	}
-	return s, "", nil
+	return cfg, "", nil
+}
+
+// loadAsService returns the configuration of a server that a service manager starts: by root, and
+// without this process's environment.
+func (a *app) loadAsService(file string, flags config.Flags) (*config.Config, error) {
+	return a.hooks.Load(config.Options{File: file, Flags: flags, Root: true})
 }
 
 // completionScripts returns the completion of the command line by shell.
@@ -166,7 +171,7 @@ func completionScripts(root *cobra.Command) (map[string]string, error) {
 	return out, nil
 }
 
-// apply carries out steps on a machine that is fit for them.
+// apply carries out steps, unless the machine is not fit for them.
 func (a *app) apply(ctx context.Context, what string, machine install.Machine, steps []install.Step) error {
 	if err := machine.Ready(); err != nil {
 		return err
@@ -178,7 +183,7 @@ func (a *app) apply(ctx context.Context, what string, machine install.Machine, s
 	return err
 }
 
-// printSteps tells what would be done, with every file as it would be written.
+// printSteps prints what the steps would do, with the text of every file.
 func (a *app) printSteps(steps []install.Step) error {
 	if a.json {
 		return printList(a, steps)
@@ -201,29 +206,30 @@ func (a *app) printSteps(steps []install.Step) error {
 	return nil
 }
 
-func (a *app) printInstallation(s *serving, caddy bool) error {
-	url := s.url("", "")
+func (a *app) printInstallation(cfg *config.Config, caddy bool) error {
+	url := urlOf(cfg, "", "")
 	if caddy {
-		url = "https://" + s.Domain + "/"
+		url = "https://" + cfg.Domain + "/"
 	}
 	if a.json {
-		return a.printJSON(map[string]string{"url": url, "config": s.File, "data_dir": s.DataDir})
+		return a.printJSON(map[string]string{"url": url, "config": cfg.File, "data_dir": cfg.DataDir})
 	}
 	return a.printf(`ten is installed and serves %s
-  config  %s; 'systemctl reload tenement' has it read again
+  config  %s; 'ten reload' reads it again
   data    %s
   token   'ten token-gen' makes one for the API and keeps it in %s
   log     journalctl -u tenement
-`, url, s.File, s.DataDir, filepath.Join(s.DataDir, tokenName))
+`, url, cfg.File, cfg.DataDir, filepath.Join(cfg.DataDir, tokenName))
 }
 
 func (a *app) uninstallCommand() *cobra.Command {
 	var purge, yes, dryRun bool
 	cmd := &cobra.Command{
-		Use: "uninstall", Short: "Stop the service of this machine with its instances, and remove it",
-		Long: `Stops the service that 'ten install' made, with all its instances, and removes what was
-installed. The configuration and the data of the instances stay, unless --purge is given.
-A server of a cluster is drained and removed from it first: see 'ten node'.`,
+		Use: "uninstall", Short: "Stop and remove the service of this machine",
+		Long: `Stops the service that 'ten install' made, with all its instances, and removes
+the installed files. The configuration and the data stay, unless you add
+--purge. If the server is part of a cluster, drain and remove it first: see 'ten
+node'.`,
 		Example: "  sudo ten uninstall\n  sudo ten uninstall --purge",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -231,13 +237,16 @@ A server of a cluster is drained and removed from it first: see 'ten node'.`,
 				return fmt.Errorf("ten uninstall needs Linux, this is %s", runtime.GOOS)
 			}
 			machine := a.hooks.Machine(cmd.Context())
-			config, dataDir, err := a.installed(machine.Config())
+			if machine.FromPackage() {
+				return &hintError{err: errPackaged, hint: "run 'apt remove tenement' or 'dnf remove tenement'; the data stay"}
+			}
+			place, dataDir, err := a.installed(machine.Config())
 			if err != nil {
 				return err
 			}
 			said, all := "ten is removed; its configuration and data are where they were", []string(nil)
 			if purge {
-				said, all = "ten is removed, with its configuration and data", []string{config, dataDir}
+				said, all = "ten is removed, with its configuration and data", []string{place, dataDir}
 			}
 			steps := install.Removal(machine, dataDir, all...)
 			if dryRun {
@@ -261,19 +270,18 @@ A server of a cluster is drained and removed from it first: see 'ten node'.`,
 	return cmd
 }
 
-// installed returns where the configuration and the data of the service are.
-func (a *app) installed(config string) (place, dataDir string, err error) {
-	place = config
-	file := config
-	if config == install.DefaultConfig {
-		place = filepath.Dir(config)
+// installed returns the paths of the service's configuration and data.
+func (a *app) installed(file string) (place, dataDir string, err error) {
+	place = file
+	if file == install.DefaultConfig {
+		place = filepath.Dir(file)
 	}
-	if _, err := os.Stat(config); notThere(err) {
+	if _, err := os.Stat(file); notThere(err) {
 		file = os.DevNull
 	}
-	s, err := a.hooks.Check(serveOptions{Config: file, DataDir: a.dataDir})
+	cfg, err := a.loadAsService(file, config.Flags{DataDir: a.dataDir})
 	if err != nil {
 		return "", "", &hintError{err: err, hint: "it names the data directory: mend it, or move it away and say --data-dir"}
 	}
-	return place, s.DataDir, nil
+	return place, cfg.DataDir, nil
 }

@@ -17,26 +17,26 @@ func (a *app) spawnCommand() *cobra.Command {
 	var fresh bool
 	cmd := &cobra.Command{
 		Use: "spawn SERVICE:ID...", Short: "Start instances, creating those that do not exist",
-		Long: `Starts instances and returns once they accept connections, healthy or not.
-One that does not exist is created; one that sleeps is woken; one that was held
-down or has failed is started. A new one goes on with what an earlier one of its
-name has stored, on the server that has it. With --fresh it starts without: that
-stays on disk, 'ten storage adopt' takes it back, 'ten storage gc --all' removes it.`,
+		Long: `Starts instances and returns once they accept connections, healthy or not. It
+creates a missing instance, wakes a sleeping one, and starts a held or failed
+one.
+
+A new instance gets the data of an earlier one of the same name, and runs on the
+server that has them. With --fresh it starts empty, and the earlier data stay on
+disk. 'ten storage adopt' gives them back; 'ten storage gc --all' removes them.`,
 		Example:           "  ten spawn notes:alice\n  ten spawn notes:alice notes:bob\n  ten spawn notes:alice --fresh",
 		Args:              between(1, -1),
 		ValidArgsFunction: a.completeSpawn,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.each(cmd.Context(), cmd, args, "waiting until %s accepts connections", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
+			return a.each(cmd, args, "waiting until %s accepts connections", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
 				if fresh {
 					return c.SpawnFresh(ctx, ref)
 				}
 				return c.Spawn(ctx, ref)
-			}, func(ref api.Ref, in *api.Instance) string {
-				return fmt.Sprintf("%s is %s%s", ref, in.State(), at(in))
-			})
+			}, started)
 		},
 	}
-	cmd.Flags().BoolVar(&fresh, "fresh", false, "create them without what earlier ones of their names have stored")
+	cmd.Flags().BoolVar(&fresh, "fresh", false, "start without the data of an earlier instance of the same name")
 	return cmd
 }
 
@@ -46,14 +46,15 @@ func (a *app) stopCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "stop SERVICE:ID...", Short: "Put instances to sleep, or hold them down",
 		Long: `Puts instances to sleep and takes them out of weighted traffic. A request for an
-instance's own host still wakes it, unless it is held down: then requests get 503
-until 'ten spawn' starts it. With --purge they are removed.
+instance's own host still wakes it. With --hold its requests get 503 until 'ten
+start' starts it. --purge removes the instances.
+
 ` + untilUnrouted,
 		Example: "  ten stop notes:alice          # sleeps; the next request wakes it\n" +
 			"  ten stop notes:alice --hold   # stays down\n" +
 			"  ten stop notes:alice --purge  # is removed, its data stays on disk",
 		Args:              between(1, -1),
-		ValidArgsFunction: a.completeInstances(false),
+		ValidArgsFunction: complete(anyNumber, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if hold && purge {
 				return refused(cmd, errors.New("--hold and --purge exclude each other"))
@@ -61,16 +62,13 @@ until 'ten spawn' starts it. With --purge they are removed.
 			if now && !purge {
 				return refused(cmd, errors.New("--now goes with --purge"))
 			}
-			return a.each(cmd.Context(), cmd, args, "stopping %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
-				switch {
-				case purge && now:
-					return nil, c.Purge(client.Now(ctx), ref)
-				case purge:
-					err := c.Purge(ctx, ref)
-					routes = stillServed(ctx, c, ref, err)
-					return nil, err
+			return a.each(cmd, args, "stopping %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
+				if !purge {
+					return c.Stop(ctx, ref, hold)
 				}
-				return c.Stop(ctx, ref, hold)
+				var err error
+				routes, err = removeServing(ctx, c, ref, now, func(ctx context.Context) error { return c.Purge(ctx, ref) })
+				return nil, err
 			}, func(ref api.Ref, in *api.Instance) string {
 				switch {
 				case purge:
@@ -92,14 +90,18 @@ until 'ten spawn' starts it. With --purge they are removed.
 }
 
 const (
-	untilUnrouted = "What a route of 'ten routes' leads to serves it until none does, for 15 minutes at most."
+	untilUnrouted = "A removed instance keeps serving while a route of 'ten routes' leads to it, for 15 minutes at most."
 	endNow        = "end the programs at once, even if a route leads to them"
 )
 
-// stillServed returns the routes that lead to what was just removed, unless that failed.
-func stillServed(ctx context.Context, c *client.Client, ref api.Ref, err error) (names []string) {
-	if err != nil {
-		return nil
+// removeServing removes an instance or a fleet, and returns the routes that lead to it: it serves
+// them for a while, unless it is to end now.
+func removeServing(ctx context.Context, c *client.Client, ref api.Ref, now bool, remove func(context.Context) error) (names []string, err error) {
+	if now {
+		return nil, remove(client.Now(ctx))
+	}
+	if err := remove(ctx); err != nil {
+		return nil, err
 	}
 	all, _ := c.Routes(ctx) // without an answer there is less to tell
 	for _, r := range all {
@@ -110,7 +112,7 @@ func stillServed(ctx context.Context, c *client.Client, ref api.Ref, err error) 
 			}
 		}
 	}
-	return names
+	return names, nil
 }
 
 func removed(ref api.Ref, routes []string) string {
@@ -130,73 +132,19 @@ func (a *app) weightCommand() *cobra.Command {
 		Long:              "Sets the share of the requests to {service}.{domain} that an instance gets, relative\nto the weights of the service's other instances; 0 is none.",
 		Example:           "  ten weight notes:v2 10",
 		Args:              between(2, 2),
-		ValidArgsFunction: a.completeInstances(true),
+		ValidArgsFunction: complete(1, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			weight, err := parseWeight(args[1])
 			if err != nil {
 				return refused(cmd, err)
 			}
-			return a.each(cmd.Context(), cmd, args[:1], "setting the weight of %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
+			return a.each(cmd, args[:1], "setting the weight of %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
 				return c.SetWeight(ctx, ref, weight)
 			}, func(ref api.Ref, in *api.Instance) string {
 				return fmt.Sprintf("%s has weight %d", ref, in.EffectiveWeight())
 			})
 		},
 	}
-}
-
-func (a *app) deployCommand() *cobra.Command {
-	weight := -1
-	var timeout api.Duration
-	var snapshots bool
-	cmd := &cobra.Command{
-		Use: "deploy SERVICE:VERSION", Short: "Start a version and wait until it is healthy",
-		Long: `Starts an instance of the service under the name of a version, waits until it is
-healthy and gives it its weight only then, so that a version that fails meets no
-weighted traffic. Without --weight the first instance of a service gets 100, any
-other new one 0; 'ten route' moves the traffic.`,
-		Example: "  ten deploy notes:v2 --weight 10 --timeout 1m\n  ten route notes --from v1 --to v2",
-		Args:    between(1, 1), ValidArgsFunction: a.completeSpawn,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ref, err := api.ParseRef(args[0])
-			if err != nil {
-				return refused(cmd, err)
-			}
-			req := api.DeployRequest{Process: ref.Service, Version: ref.ID, Timeout: timeout}
-			if cmd.Flags().Changed("weight") {
-				if _, err := parseWeight(strconv.Itoa(weight)); err != nil {
-					return refused(cmd, err)
-				}
-				req.Weight = &weight
-			}
-			if snapshots {
-				if err := a.takeSnapshots(cmd.Context(), ref.Service); err != nil {
-					return err
-				}
-			}
-			var in *api.Instance
-			err = a.call(cmd.Context(), fmt.Sprintf("waiting until %s is healthy", ref), waitTime, func(ctx context.Context, c *client.Client) error {
-				in, err = c.Deploy(ctx, req)
-				return err
-			})
-			switch {
-			case err != nil && signalOf(cmd.Context()) != nil:
-				a.note("interrupted; the server may go on with %s", ref)
-				return err
-			case err != nil:
-				return about(ref, err)
-			case a.json:
-				return a.printJSON(in)
-			default:
-				return a.printf("%s is healthy%s and has weight %d\n", ref, cleanText(at(in)), in.EffectiveWeight())
-			}
-		},
-	}
-	cmd.Flags().IntVar(&weight, "weight", -1, "`share` of the service's traffic once it is healthy, 0 to 100")
-	cmd.Flags().Lookup("weight").DefValue = "0" // shows no default
-	cmd.Flags().Var((*durationFlag)(&timeout), "timeout", "how long it may take, in seconds or as 1m30s (default: the service's startup_timeout and 5s)")
-	cmd.Flags().BoolVar(&snapshots, "snapshot", false, "first copy the data of each instance that the service has; see 'ten help snapshot'")
-	return cmd
 }
 
 func (a *app) routeCommand() *cobra.Command {
@@ -207,26 +155,18 @@ func (a *app) routeCommand() *cobra.Command {
 			"another none (weight 0), in one step.",
 		Example:           "  ten route notes --from v1 --to v2",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeService,
+		ValidArgsFunction: complete(1, a.serviceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" || to == "" {
 				return refused(cmd, errors.New("--from and --to are needed: the ids of two instances"))
 			}
 			req := api.RouteRequest{Process: args[0], From: from, To: to}
-			var out *api.RouteResult
-			err := a.call(cmd.Context(), "moving traffic", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				out, err = c.Route(ctx, req)
+			out, err := fetchWith(cmd.Context(), a, "moving traffic", answerTime, (*client.Client).Route, req)
+			if err != nil {
 				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return a.printJSON(out)
-			default:
-				return a.printf("%s: %s gets the traffic now (weight %d), %s none (weight %d)\n",
-					args[0], to, out.To.EffectiveWeight(), from, out.From.EffectiveWeight())
 			}
+			return a.printResult(out, "%s: %s gets the traffic now (weight %d), %s none (weight %d)",
+				args[0], to, out.To.EffectiveWeight(), from, out.From.EffectiveWeight())
 		},
 	}
 	cmd.Flags().StringVar(&from, "from", "", "`id` of the instance that gets no more traffic")
@@ -237,9 +177,9 @@ func (a *app) routeCommand() *cobra.Command {
 	return cmd
 }
 
-// each does one thing to every instance named, telling each result as it comes. One
-// failure does not keep it from the rest; the first decides the exit code.
-func (a *app) each(ctx context.Context, cmd *cobra.Command, args []string, what string,
+// each does one thing to every named instance, and prints each result as it comes. After a failure it
+// goes on with the others. The first failure decides the exit code.
+func (a *app) each(cmd *cobra.Command, args []string, what string,
 	do func(context.Context, *client.Client, api.Ref) (*api.Instance, error), tell func(api.Ref, *api.Instance) string,
 ) error {
 	refs := make([]api.Ref, len(args))
@@ -249,6 +189,7 @@ func (a *app) each(ctx context.Context, cmd *cobra.Command, args []string, what 
 			return refused(cmd, err)
 		}
 	}
+	ctx := cmd.Context()
 	var first error
 	for _, ref := range refs {
 		var in *api.Instance
@@ -283,7 +224,7 @@ func (a *app) each(ctx context.Context, cmd *cobra.Command, args []string, what 
 	return first
 }
 
-// about adds what to do when an instance did not come up.
+// about adds to an error what to do about an instance that did not start.
 func about(ref api.Ref, err error) error {
 	switch logs := fmt.Sprintf("'ten logs %s' shows what it printed", ref); api.CodeOf(err) {
 	case api.CodeFailed:
@@ -295,7 +236,7 @@ func about(ref api.Ref, err error) error {
 	}
 }
 
-// at tells where an instance accepts connections, " on 127.0.0.1:30000".
+// at returns where an instance accepts connections, as " on 127.0.0.1:30000".
 func at(in *api.Instance) string {
 	if in.Observed == nil || in.Observed.Endpoint == nil {
 		return ""
@@ -335,7 +276,8 @@ func (d *durationFlag) Set(text string) error {
 	return nil
 }
 
-// must is for what can only fail by a mistake in this package that every run would show.
+// must panics on an error. It is for calls that fail only by a mistake in this package, which every
+// run would show.
 func must(err error) {
 	if err != nil {
 		panic(err)

@@ -19,10 +19,12 @@ func (a *app) joinTokenCommand() *cobra.Command {
 	var out string
 	cmd := alone(&cobra.Command{
 		Use: "join-token", Short: "Make a token with which a server joins the cluster",
-		Long: `Makes a join token and prints it, alone on a line: where the cluster is, how to know
-that it is the right one, and a ticket for which the new server is given the cluster's
-secret. The ticket can be limited and revoked. With --long the token holds the secret
-itself: nobody needs to be asked, but only replacing the secret revokes it.`,
+		Long: `Makes a join token and prints it alone on a line. The token holds the cluster's
+address, its fingerprint and a ticket for its secret. You can limit and revoke
+the ticket.
+
+With --long the token holds the secret itself. Only 'ten secret rotate' revokes
+such a token.`,
 		Example: "  ten join-token --expires 1h --uses 1 --out token\n  ten serve --token-file token   # on the new server",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -32,11 +34,7 @@ itself: nobody needs to be asked, but only replacing the secret revokes it.`,
 			if long {
 				return a.longToken(cmd, req, out)
 			}
-			var t *api.CreatedJoinToken
-			err := a.call(cmd.Context(), "making a join token", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				t, err = c.CreateJoinToken(ctx, req)
-				return err
-			})
+			t, err := fetchWith(cmd.Context(), a, "making a join token", answerTime, (*client.Client).CreateJoinToken, req)
 			switch {
 			case err != nil:
 				return err
@@ -49,20 +47,20 @@ itself: nobody needs to be asked, but only replacing the secret revokes it.`,
 		},
 	}, a.joinTokenListCommand(), a.joinTokenRemoveCommand())
 	cmd.Flags().Var((*durationFlag)(&req.ExpiresIn), "expires", "how long it is valid (default: until it is revoked)")
-	cmd.Flags().IntVar(&req.MaxUses, "uses", 0, "how `many` servers can join with it (default: any number)")
+	cmd.Flags().IntVar(&req.MaxUses, "uses", 0, "`number` of servers that can join with it (default: any number)")
 	cmd.Flags().StringVar(&req.Description, "description", "", "what it is for, shown by 'ten join-token ls'")
 	cmd.Flags().BoolVar(&long, "long", false, "put the secret itself into it")
 	outFlag(cmd, &out)
 	return cmd
 }
 
-// joinHint tells people what to do with a token, where scripts don't read.
+// joinHint says on stderr what to do with a token: scripts read stdout.
 func (a *app) joinHint(limits, file string) error {
 	a.note("%s; on the new server: ten serve --token-file %s", limits, shellWord(file))
 	return nil
 }
 
-// keepJoinToken writes a token to a file; about is what is told of it with --json.
+// keepJoinToken writes a token to a file. With --json it prints about.
 func (a *app) keepJoinToken(file, text, limits string, about any) error {
 	switch err := a.keep(file, text); {
 	case err != nil:
@@ -74,7 +72,7 @@ func (a *app) keepJoinToken(file, text, limits string, about any) error {
 	}
 }
 
-// limits tells in words what a token is good for.
+// limits says in words how long and how often a token is valid.
 func (a *app) limits(t *api.JoinToken) string {
 	out := "valid until it is revoked"
 	if !t.ExpiresAt.IsZero() {
@@ -92,8 +90,8 @@ func (a *app) limits(t *api.JoinToken) string {
 
 const holdsSecret = "holds the cluster's secret" //nolint:gosec // and is none
 
-// longToken makes a token that holds the cluster's secret, which the server on this
-// machine has on disk and tells nobody.
+// longToken makes a token that holds the cluster's secret. It reads the secret from the disk of the
+// server on this machine: no server answers with it.
 func (a *app) longToken(cmd *cobra.Command, req api.JoinTokenRequest, out string) error {
 	if req != (api.JoinTokenRequest{}) {
 		return refused(cmd, errors.New("a token with --long can't be limited: leave out --expires, --uses and --description"))
@@ -128,27 +126,9 @@ func (a *app) longToken(cmd *cobra.Command, req api.JoinTokenRequest, out string
 }
 
 func (a *app) joinTokenListCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the join tokens, without their secrets", Args: between(0, 0),
-		Example: "  ten join-token ls",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			var tokens []*api.JoinToken
-			err := a.call(cmd.Context(), "listing join tokens", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				tokens, err = c.JoinTokens(ctx)
-				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return printList(a, tokens)
-			case len(tokens) == 0:
-				a.note("no join tokens")
-				return nil
-			}
-			return a.joinTokenTable(tokens).write(a.stdout, a.tableWidth(), a.colors())
-		},
-	}
+	return lists(a, &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the join tokens, without their secrets", Example: "  ten join-token ls",
+	}, "join tokens", (*client.Client).JoinTokens, "no join tokens", a.joinTokenTable)
 }
 
 func (a *app) joinTokenTable(tokens []*api.JoinToken) *table {
@@ -176,21 +156,20 @@ func (a *app) joinTokenTable(tokens []*api.JoinToken) *table {
 
 func (a *app) joinTokenRemoveCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm ID", Aliases: []string{"revoke"}, Short: "Make a join token worthless, at once", Args: between(1, 1),
-		Long:    "Makes a join token worthless. Servers that have joined with it stay.",
+		Use: "rm ID", Aliases: []string{"revoke"}, Short: "Revoke a join token", Args: between(1, 1),
+		Long:    `Revokes a join token. Servers that have joined with it stay.`,
 		Example: "  ten join-token rm 2eb1ca695d03",
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			ids := named(cmd.Context(), a, (*client.Client).JoinTokens, func(t *api.JoinToken) string { return t.ID })
-			return matching(ids, args, prefix), noFiles
-		},
+		ValidArgsFunction: complete(1, func(ctx context.Context) []string {
+			return named(ctx, a, (*client.Client).JoinTokens, func(t *api.JoinToken) string { return t.ID })
+		}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := a.call(cmd.Context(), "revoking", answerTime, func(ctx context.Context, c *client.Client) error {
 				return c.DeleteJoinToken(ctx, args[0])
 			})
-			if err != nil || a.json {
+			if err != nil {
 				return lookUp(err, seeJoinTokens)
 			}
-			return a.printf("join token %s is revoked\n", cleanText(args[0]))
+			return a.printResult(nil, "join token %s is revoked", args[0])
 		},
 	}
 }

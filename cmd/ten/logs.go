@@ -16,12 +16,12 @@ func (a *app) logsCommand() *cobra.Command {
 	var followOn bool
 	cmd := &cobra.Command{
 		Use: "logs [SERVICE[:ID]]", Short: "Show what instances printed",
-		Long: `Shows the newest lines that instances printed, oldest first: of all, of a service or of
-one instance. Control characters are shown escaped; --json gives the lines as they were,
-one JSON object a line.`,
+		Long: `Shows the newest lines of all instances, of a service or of one instance, oldest
+first. Control characters are escaped. --json prints the original lines, one
+JSON object a line.`,
 		Example:           "  ten logs notes:alice -f\n  ten logs notes --level stderr --search 'permission denied'",
 		Args:              between(0, 1),
-		ValidArgsFunction: a.completeLogs,
+		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch q.Level = api.Stream(level); q.Level {
 			case "", api.Stdout, api.Stderr:
@@ -40,7 +40,7 @@ one JSON object a line.`,
 			return a.showLogs(cmd.Context(), q, followOn)
 		},
 	}
-	cmd.Flags().BoolVarP(&followOn, "follow", "f", false, "go on with what comes, until Ctrl-C")
+	cmd.Flags().BoolVarP(&followOn, "follow", "f", false, "print new lines until Ctrl-C")
 	cmd.Flags().StringVar(&level, "level", "", "only this `stream`: stdout or stderr")
 	cmd.Flags().StringVar(&q.Search, "search", "", "only lines that hold all these `words`")
 	cmd.Flags().IntVarP(&q.Limit, "limit", "n", 100, "at most that many `lines`, the newest")
@@ -63,6 +63,7 @@ func (a *app) showLogs(ctx context.Context, q api.LogQuery, follow bool) error {
 		return err
 	}
 	a.noteAge(c)
+	a.warnOfAbsentLogs(ctx)
 	if len(entries) == 0 {
 		if err := a.missing(ctx, c, q); err != nil {
 			return err
@@ -90,8 +91,22 @@ func (a *app) showLogs(ctx context.Context, q api.LogQuery, follow bool) error {
 	return nil
 }
 
-// missing returns an error when a query names a service or an instance that there is
-// not. The lines of one that was removed can still be read: only who finds none is told.
+// warnOfAbsentLogs names the servers that are down. A line stays on the server where it was printed,
+// also when its instance moves.
+func (a *app) warnOfAbsentLogs(ctx context.Context) {
+	a.ask(ctx, func(ctx context.Context, c *client.Client) error {
+		members, err := c.Nodes(ctx)
+		for _, m := range members {
+			if !m.Reachable() {
+				a.tell("warning", "server "+m.Name+" is not up, so the lines that it keeps are missing")
+			}
+		}
+		return err
+	})
+}
+
+// missing returns an error when a query names a service or an instance that does not exist. Its lines
+// may outlive it: only a query that finds none needs this check.
 func (a *app) missing(ctx context.Context, c *client.Client, q api.LogQuery) error {
 	var err error
 	switch {
@@ -105,7 +120,7 @@ func (a *app) missing(ctx context.Context, c *client.Client, q api.LogQuery) err
 	if api.CodeOf(err) == api.CodeNotFound {
 		return err
 	}
-	return nil // that a token may not ask is no news here
+	return nil // other errors don't say that it is missing
 }
 
 func (a *app) printEntry(e api.LogEntry) error {
@@ -129,7 +144,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	var after uint64
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show changes of the state as they come",
-		Long:    "Shows every change of services, instances, nodes and tokens until Ctrl-C; with --json\nthe changed objects too, one event a line.",
+		Long: `Shows every change of services, instances, nodes and tokens until Ctrl-C. --json
+prints one event a line, with the changed object.`,
 		Example: "  ten events\n  ten events --json | jq .key",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -160,6 +176,9 @@ func (a *app) printEvent(e api.Event) error {
 	detail := ""
 	if e.Instance != nil {
 		detail = "  " + string(e.Instance.State())
+	}
+	if e.Failover != nil {
+		detail = "  " + e.Failover.String()
 	}
 	return a.printf("%d  %s  %s%s\n", e.Index, cleanText(string(e.Type)), cleanText(e.Key), cleanText(detail))
 }

@@ -1,10 +1,9 @@
 // Command ten is tenement's one binary: the server (ten serve) and the client commands
 // that steer it.
 //
-// Every command is built by a method of [app], which holds all that a command needs from
-// its surroundings: flags, streams, terminal, environment, clock. Only main and app print
-// and exit. What needs Linux comes in through [hooks]. Started by Terraform, it is the
-// provider and nothing else.
+// A method of [app] builds each command. The app holds all that commands need from their surroundings:
+// flags, streams, terminal, environment, clock. Only main and app print and exit. The functions that
+// need Linux are in [hooks]. Terraform starts the same binary as its provider.
 package main
 
 import (
@@ -16,7 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/config"
 )
 
-// version is what the linker says, and from main on that of this build.
+// version is set by the linker. Main replaces it by the version of this build.
 var version = "dev"
 
 func main() {
@@ -26,7 +25,7 @@ func main() {
 
 func run() int {
 	if provider.Started(os.Args, os.Getenv) {
-		return provider.Main(version, config.Parse)
+		return provider.Serve(&provider.Provider{Version: version, ParseFile: config.Parse, ParseSettings: config.ParseSettings})
 	}
 	if code, is := guard(os.Args); is {
 		return code

@@ -5,5 +5,5 @@ package main
 // platformHooks is empty: the server needs Linux.
 func platformHooks() hooks { return hooks{} }
 
-// guard: every process of this program is a command here.
+// guard reports that this process is no guard: guards need Linux.
 func guard([]string) (code int, is bool) { return 0, false }

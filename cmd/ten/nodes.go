@@ -15,16 +15,12 @@ import (
 func (a *app) nodesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "nodes", Short: "List the servers of the cluster",
-		Long: `Lists the servers of the cluster: their part in it, how they do and why, how many
-changes they are behind, how many instances are placed on them.`,
+		Long: `Lists the servers of the cluster. Each row has the server's role, its status,
+the number of changes that it is behind, and its number of instances.`,
 		Example: "  ten nodes\n  ten nodes --json | jq -r '.[] | select(.status == \"down\") | .name'",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var status *api.ClusterStatus
-			err := a.call(cmd.Context(), "listing nodes", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				status, err = c.Cluster(ctx)
-				return err
-			})
+			status, err := fetch(cmd.Context(), a, "listing nodes", answerTime, (*client.Client).Cluster)
 			switch {
 			case err != nil:
 				return err
@@ -32,12 +28,12 @@ changes they are behind, how many instances are placed on them.`,
 				return printList(a, status.Members)
 			}
 			a.noteSpare(status)
-			return a.nodeTable(status).write(a.stdout, a.tableWidth(), a.colors())
+			return a.printTable(a.nodeTable(status))
 		},
 	}
 }
 
-// noteSpare says whether a server may be stopped now, such as the next one of a rolling reboot.
+// noteSpare says whether a server may be stopped now, for a rolling reboot for instance.
 func (a *app) noteSpare(s *api.ClusterStatus) {
 	if len(s.Members) < 3 || s.Leader == "" || s.Stale {
 		return
@@ -46,14 +42,13 @@ func (a *app) noteSpare(s *api.ClusterStatus) {
 	var missing []string
 	for i := range s.Members {
 		m := &s.Members[i]
-		vote := m.Role == api.MemberLeader || m.Role == api.MemberVoter
-		if vote {
+		if m.Role.Votes() {
 			voters++
 		}
 		switch {
 		case !m.Reachable() || m.Index == 0 || m.Behind != "":
 			missing = append(missing, cleanText(m.Name))
-		case vote:
+		case m.Role.Votes():
 			well++
 		}
 	}
@@ -120,10 +115,10 @@ func (a *app) nodeTable(s *api.ClusterStatus) *table {
 	return t
 }
 
-// nodeStatus sums up in a word how a node does, and says why if it is not up.
+// nodeStatus returns the status of a node as one word, and the reason if it is not up.
 func (a *app) nodeStatus(m *api.Member) (word, why string) {
 	gone := m.Gossip == "suspect" || m.Gossip == "dead"
-	suspected := gone && m.Index == 0 // it has not just answered: gossip hears of a return later
+	suspected := gone && m.Index == 0 // a node with an index has just answered: gossip learns of a return later
 	switch {
 	case m.Status == api.NodeDown:
 		why = m.StatusReason
@@ -188,7 +183,7 @@ func (a *app) nodeCommand() *cobra.Command {
 		a.nodeDrainCommand(),
 		a.eligibilityCommand("cordon", "Give a node no new instances", "Gives a node no new instances. Those that it has stay.",
 			api.EligibilityCordoned, "%s gets no new instances"),
-		a.eligibilityCommand("uncordon", "Let a node have instances again", "Lets a node that was cordoned or drained have instances again. None move back for that alone.",
+		a.eligibilityCommand("uncordon", "Let a node have instances again", "Lets a node that was cordoned or drained have instances again. Instances that have moved away stay where they are.",
 			api.EligibilityEligible, "%s gets instances again"),
 		a.nodePromoteCommand(), a.nodeRemoveCommand())
 }
@@ -198,30 +193,25 @@ func (a *app) eligibilityCommand(use, short, long string, e api.Eligibility, sai
 		Use: use + " NODE", Short: short, Long: long,
 		Example:           "  ten node " + use + " n2",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeNodes,
+		ValidArgsFunction: complete(1, a.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			n, err := a.setEligibility(cmd.Context(), args[0], e)
-			switch {
-			case err != nil:
+			if err != nil {
 				return err
-			case a.json:
-				return a.printJSON(n)
-			default:
-				return a.printf(said+"\n", cleanText(n.Name))
 			}
+			return a.printResult(n, said, n.Name)
 		},
 	}
 }
 
-func (a *app) setEligibility(ctx context.Context, node string, e api.Eligibility) (n *api.Node, err error) {
-	err = a.call(ctx, "changing "+node, answerTime, func(ctx context.Context, c *client.Client) (err error) {
-		n, err = c.SetEligibility(ctx, node, e, nil)
-		return err
+func (a *app) setEligibility(ctx context.Context, node string, e api.Eligibility) (*api.Node, error) {
+	n, err := fetch(ctx, a, "changing "+node, answerTime, func(c *client.Client, ctx context.Context) (*api.Node, error) {
+		return c.SetEligibility(ctx, node, e, nil)
 	})
 	return n, lookUp(err, seeNodes)
 }
 
-// What lists the names of things.
+// Hints at the commands that list names.
 const (
 	seeNodes      = "'ten nodes' lists the nodes"
 	seeFleets     = "'ten fleet ls' lists the fleets, 'ten service list' the services"
@@ -229,7 +219,7 @@ const (
 	seeJoinTokens = "'ten join-token ls' lists the join tokens" //nolint:gosec // no credential
 )
 
-// lookUp adds to the error about a name that does not exist what lists those that do.
+// lookUp adds a hint to an error about a name that does not exist.
 func lookUp(err error, hint string) error {
 	if api.CodeOf(err) == api.CodeNotFound {
 		return &hintError{err: err, hint: hint}
@@ -240,25 +230,18 @@ func lookUp(err error, hint string) error {
 func (a *app) nodePromoteCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "promote NODE", Short: "Give a node a vote",
-		Long: `Gives a node a vote in the cluster. The number of votes stays odd: another node may
-lose its own. Nodes that are well get a vote by themselves where one is lacking.`,
+		Long: `Gives a node a vote in the cluster. The number of votes stays odd, so another
+node may lose its vote. A healthy node gets a vote automatically when the
+cluster needs one.`,
 		Example:           "  ten node promote n4",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeNodes,
+		ValidArgsFunction: complete(1, a.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var m *api.Member
-			err := a.call(cmd.Context(), "promoting "+args[0], answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				m, err = c.Promote(ctx, args[0])
-				return err
-			})
-			switch {
-			case err != nil:
+			m, err := fetchWith(cmd.Context(), a, "promoting "+args[0], answerTime, (*client.Client).Promote, args[0])
+			if err != nil {
 				return lookUp(err, seeNodes)
-			case a.json:
-				return a.printJSON(m)
-			default:
-				return a.printf("%s has a vote\n", cleanText(m.Name))
 			}
+			return a.printResult(m, "%s has a vote", m.Name)
 		},
 	}
 }
@@ -267,18 +250,17 @@ func (a *app) nodeRemoveCommand() *cobra.Command {
 	var yes, force bool
 	cmd := &cobra.Command{
 		Use: "remove NODE", Short: "Take a node out of the cluster for good",
-		Long: `Takes a node out of the cluster for good. To come back it must join with an empty
-data directory. One that is up and has instances is drained first, or removed with --force.
-What instances have stored on it is lost: the question names them, and they start elsewhere
-without.`,
+		Long: `Takes a node out of the cluster for good. It can join again only with an empty
+data directory. If the node is up and has instances, drain it first or use
+--force. The data on the node are lost. The command names the affected instances
+before it asks, and they start empty elsewhere. An instance with a replica goes
+on from that instead.`,
 		Example:           "  ten node drain n3 && ten node remove n3\n  ten node remove n3 --force   # it will never come back",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeNodes,
+		ValidArgsFunction: complete(1, a.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var losing []string
-			err := a.call(cmd.Context(), "looking for data on "+args[0], answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				losing, err = storedOn(ctx, c, args[0])
-				return err
+			losing, err := fetch(cmd.Context(), a, "looking for data on "+args[0], answerTime, func(c *client.Client, ctx context.Context) ([]string, error) {
+				return storedOn(ctx, c, args[0])
 			})
 			if err != nil {
 				return lookUp(err, seeNodes)
@@ -303,11 +285,11 @@ without.`,
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&force, "force", false, "although it is up and has instances")
+	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it is up and has instances")
 	return cmd
 }
 
-// storedOn returns the instances that have data on a node.
+// storedOn returns the instances that have data on a node, and no replica.
 func storedOn(ctx context.Context, c *client.Client, node string) (refs []string, err error) {
 	instances, err := c.Instances(ctx, client.InstanceQuery{Node: node})
 	if err != nil || len(instances) == 0 {
@@ -317,10 +299,12 @@ func storedOn(ctx context.Context, c *client.Client, node string) (refs []string
 	if err != nil {
 		return nil, err
 	}
+	members, _ := namesByID(ctx, c) // in doubt no replica counts
+	replicas := replicasOf(ctx, c)
 	services, err := c.Services(ctx)
 	for _, in := range instances {
 		for _, s := range services {
-			if s.Name == in.Service && in.DataAt() == n.ID && in.HasData(s) {
+			if s.Name == in.Service && in.DataAt() == n.ID && in.HasData(s) && !outlives(replicas[in.Ref()], n.ID, members) {
 				refs = append(refs, in.Ref().String())
 			}
 		}

@@ -15,14 +15,14 @@ import (
 func (a *app) planCommand() *cobra.Command {
 	var drain []string
 	cmd := &cobra.Command{
-		Use: "plan [SERVICE|SERVICE:ID]", Short: "Tell where instances would go, and why",
-		Long: `Tells what the leader would do with the instances of the cluster as it is, or with
-those of a service, with one instance or with a fleet: which node each would be on and
-why, or what keeps it from every node. An instance that does not exist is planned as if
-it did. Changes nothing. Exits with 1 if an instance has no place.`,
+		Use: "plan [SERVICE|SERVICE:ID]", Short: "Show where instances would go, and why",
+		Long: `Shows where the leader would place all instances, those of a service or fleet,
+or one instance. It gives the reason for each choice, or says why no node fits.
+You may name an instance that does not exist yet. The command changes nothing.
+It exits with 1 if an instance has no place.`,
 		Example:           "  ten plan\n  ten plan notes:alice\n  ten plan --drain n2",
 		Args:              between(0, 1),
-		ValidArgsFunction: a.completeLogs,
+		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var result *api.PlanResult
 			var names map[string]string
@@ -40,7 +40,7 @@ it did. Changes nothing. Exits with 1 if an instance has no place.`,
 					}
 					return err
 				}
-				names, err = nodeNames(ctx, c)
+				names, err = namesByID(ctx, c)
 				return err
 			})
 			if err != nil {
@@ -61,11 +61,11 @@ it did. Changes nothing. Exits with 1 if an instance has no place.`,
 		},
 	}
 	cmd.Flags().StringSliceVar(&drain, "drain", nil, "as if this `node` were drained")
-	must(cmd.RegisterFlagCompletionFunc("drain", a.completeNodeFlag))
+	must(cmd.RegisterFlagCompletionFunc("drain", completeFlag(a.nodeNames)))
 	return cmd
 }
 
-// planFor makes the request one about a service, an instance or a fleet.
+// planFor fills the request with the service, instance or fleet of that name.
 func planFor(ctx context.Context, c *client.Client, req *api.PlanRequest, name string) error {
 	if !strings.Contains(name, ":") {
 		s, err := c.Service(ctx, name)
@@ -96,7 +96,7 @@ func planFor(ctx context.Context, c *client.Client, req *api.PlanRequest, name s
 	return nil
 }
 
-// only keeps the decisions about what was asked for.
+// only returns the decisions about the service, instance or fleet of that name.
 func only(all []api.Decision, name string) []api.Decision {
 	out := []api.Decision{}
 	for _, d := range all {
@@ -114,8 +114,8 @@ func memberOf(ref, fleet string) bool {
 	return ok && number != "" && strings.Trim(number, "0123456789") == ""
 }
 
-// nodeNames returns the names of the nodes by id.
-func nodeNames(ctx context.Context, c *client.Client) (map[string]string, error) {
+// namesByID returns the names of the nodes by id.
+func namesByID(ctx context.Context, c *client.Client) (map[string]string, error) {
 	nodes, err := c.Nodes(ctx)
 	if err != nil {
 		return nil, err
@@ -158,14 +158,14 @@ func (a *app) printPlan(p *api.PlanResult, names map[string]string) error {
 		}
 		t.rows = append(t.rows, []string{d.Ref.String(), from, to, d.Reason})
 	}
-	if err := t.write(a.stdout, a.tableWidth(), a.colors()); err != nil {
+	if err := a.printTable(t); err != nil {
 		return err
 	}
 	return a.printExclusions(p.Changes)
 }
 
-// printExclusions tells in full what keeps instances from every node, once for all that
-// have it in common: it is what the command is asked for.
+// printExclusions prints in full what excludes every node for an instance. Instances with the same
+// exclusions share a line.
 func (a *app) printExclusions(changes []api.Decision) error {
 	groups := map[string][]string{} // instances, by what excludes them
 	var order []string

@@ -8,11 +8,11 @@ import (
 
 const (
 	progressPace  = 100 * time.Millisecond
-	progressAfter = 2 // ticks before the first drawing: what is quick shows nothing
+	progressAfter = 2 // ticks before the first drawing: quick calls show nothing
 )
 
-// progress is a line at the bottom of the terminal that says what is waited for. Without
-// a terminal on stderr it does nothing.
+// progress is a line at the bottom of the terminal that says what the command waits for. Without a
+// terminal on stderr it does nothing.
 type progress struct {
 	app  *app
 	text string
@@ -20,7 +20,7 @@ type progress struct {
 	done chan struct{}
 
 	mu   sync.Mutex
-	note string // what went wrong lately
+	note string // the last remark
 }
 
 // startProgress shows text with a spinner and the time it takes, until end.
@@ -40,8 +40,7 @@ func (p *progress) end() {
 	<-p.done
 }
 
-// say adds a remark to the line.
-func (p *progress) say(note string) {
+func (p *progress) remark(note string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.note = note

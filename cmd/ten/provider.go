@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -23,15 +22,16 @@ type installed struct {
 	File    string `json:"file"`
 	Source  string `json:"source"`
 	Version string `json:"version"`
-	// Config is what Terraform's configuration file must hold; "" when it looks there by itself.
+	// Config holds the lines that Terraform's configuration file needs; "" when it needs none.
 	Config string `json:"config,omitempty"`
 }
 
 func (a *app) providerCommand() *cobra.Command {
 	return group(&cobra.Command{
 		Use: "provider", Short: "Install the Terraform provider on this machine",
-		Long: `The Terraform provider is this same binary. A cluster with a TLS port hands it out
-itself; 'ten provider install' is for machines that reach none.`,
+		Long: `This binary is also the Terraform provider. A cluster with a TLS port serves the
+provider to Terraform. Use 'ten provider install' on machines that reach no such
+cluster.`,
 	}, a.providerInstallCommand())
 }
 
@@ -39,9 +39,9 @@ func (a *app) providerInstallCommand() *cobra.Command {
 	var dir, host string
 	cmd := &cobra.Command{
 		Use: "install", Short: "Put this binary where Terraform finds it as its provider",
-		Long: `Writes this binary as a package into a file system mirror. Without --dir that is the
-directory in which Terraform looks by itself; for another one it prints the lines for
-Terraform's configuration file. A package that is there already is replaced.`,
+		Long: `Writes this binary as a package into a file system mirror, and replaces an
+existing package. The default is the directory that Terraform searches. With
+--dir the command also prints the lines for Terraform's configuration file.`,
 		Example: "  ten provider install\n  ten provider install --dir /srv/terraform --host ten.example.com",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -80,20 +80,18 @@ Terraform's configuration file. A package that is there already is replaced.`,
 
 // impliedMirror returns the directory in which Terraform looks without being told.
 func (a *app) impliedMirror() (string, error) {
+	variable, below := "HOME", ".terraform.d"
 	if runtime.GOOS == "windows" {
-		if data := a.getenv("APPDATA"); data != "" {
-			return filepath.Join(data, "terraform.d", "plugins"), nil
-		}
-		return "", errors.New("find Terraform's directory: APPDATA is not set: name one with --dir")
+		variable, below = "APPDATA", "terraform.d"
 	}
-	if home := a.getenv("HOME"); home != "" {
-		return filepath.Join(home, ".terraform.d", "plugins"), nil
+	dir := a.getenv(variable)
+	if dir == "" {
+		return "", fmt.Errorf("find Terraform's directory: %s is not set: name one with --dir", variable)
 	}
-	return "", errors.New("find Terraform's directory: HOME is not set: name one with --dir")
+	return filepath.Join(dir, below, "plugins"), nil
 }
 
-// installProvider writes this program's package into a mirror. Under its name there is
-// never a part of it.
+// installProvider writes this program's package into a mirror, whole or not at all.
 func installProvider(dir, host string) (*installed, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -119,8 +117,8 @@ func installProvider(dir, host string) (*installed, error) {
 	return out, nil
 }
 
-// mirrorConfig returns the lines that send Terraform to a mirror for this provider, and
-// to where it went before for all others.
+// mirrorConfig returns the lines that make Terraform take this provider from a mirror, and all
+// others from where it took them before.
 func mirrorConfig(dir, source string) string {
 	return fmt.Sprintf(`provider_installation {
   filesystem_mirror {

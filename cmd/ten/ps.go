@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -20,13 +21,15 @@ func (a *app) psCommand() *cobra.Command {
 	var all, watch bool
 	var node string
 	cmd := &cobra.Command{
-		Use: "ps [SERVICE[:ID]]", Short: "List instances",
-		Long: `Lists the instances that run, of all services, of one, or one alone. What sleeps, was stopped or
-has failed shows with --all. STATE is "lost" where the node is down, "unknown" where nobody has
-heard of the instance for too long, "waiting" where no node can run it.`,
+		Use: "ps [SERVICE[:ID]]", Short: "List the instances that run or have failed",
+		Long: `Lists the instances that run or have failed. --all adds the sleeping and stopped
+ones.
+
+STATE is "lost" if the node is down, "unknown" if the last report is too old,
+and "waiting" if no node can run the instance.`,
 		Example:           "  ten ps\n  ten ps notes --all\n  ten ps --watch",
 		Args:              between(0, 1),
-		ValidArgsFunction: a.completeLogs,
+		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			q := client.InstanceQuery{Live: !all, Node: node}
 			var id string
@@ -38,17 +41,14 @@ heard of the instance for too long, "waiting" where no node can run it.`,
 			}
 			var list []*api.Instance
 			var names map[string]string
-			failed := 0
 			var rolling []*api.Service
 			err := a.call(cmd.Context(), "listing instances", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				if list, err = c.Instances(ctx, q); err == nil {
+				if list, err = withFailed(ctx, c, q); err == nil {
 					list = withID(list, id)
 					names = a.nodesOf(ctx, c, list)
 				}
-				if q == (client.InstanceQuery{Live: true}) && !a.json {
-					if t, err := c.Telemetry(ctx); err == nil { // else it is a tenant who asks
-						failed = t.ByState[api.StateFailed]
-					}
+				if names != nil {
+					a.addFailovers(list, replicasOf(ctx, c))
 				}
 				if err == nil && !a.json {
 					rolling = rollouts(ctx, c, q.Service)
@@ -58,18 +58,44 @@ heard of the instance for too long, "waiting" where no node can run it.`,
 			if err != nil {
 				return err
 			}
-			if failed > 0 {
-				defer a.note("not shown: %d that failed; 'ten health' says why", failed)
-			}
 			a.noteRollouts(rolling)
+			defer a.noteFailed(list)
 			return a.printInstances(list, q, names)
 		},
 	}
-	cmd.Flags().BoolVarP(&all, "all", "a", false, "also what sleeps, was stopped or has failed")
+	cmd.Flags().BoolVarP(&all, "all", "a", false, "also list sleeping and stopped instances")
 	cmd.Flags().StringVar(&node, "node", "", "only those on this `node`")
-	must(cmd.RegisterFlagCompletionFunc("node", a.completeNodeFlag))
+	must(cmd.RegisterFlagCompletionFunc("node", completeFlag(a.nodeNames)))
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "show every change until Ctrl-C")
 	return cmd
+}
+
+// withFailed lists instances. A query for the live ones also returns the failed ones.
+func withFailed(ctx context.Context, c *client.Client, q client.InstanceQuery) ([]*api.Instance, error) {
+	if !q.Live {
+		return c.Instances(ctx, q)
+	}
+	// Thousands may sleep, so the whole list is fetched only if it may hold a failed instance.
+	t, err := c.Telemetry(ctx)
+	if _, answered := errors.AsType[*api.Error](err); err != nil && !answered || api.CodeOf(err) == api.CodeUnauthenticated {
+		return nil, err
+	}
+	q.Live = err == nil && t.ByState[api.StateFailed] == 0
+	list, err := c.Instances(ctx, q)
+	return slices.DeleteFunc(list, atRest), err
+}
+
+// atRest reports whether only --all shows an instance.
+func atRest(in *api.Instance) bool {
+	return !in.State().Live() && in.State() != api.StateFailed && in.Standing() != string(api.TroubleWaiting)
+}
+
+// noteFailed names the commands for the first failed instance of a list.
+func (a *app) noteFailed(list []*api.Instance) {
+	i := slices.IndexFunc(list, func(in *api.Instance) bool { return in.State() == api.StateFailed })
+	if i >= 0 && !a.json {
+		a.note("'ten logs %[1]s' shows what it printed; 'ten start %[1]s' tries again", cleanText(list[i].Ref().String()))
+	}
 }
 
 // withID returns the instances with this id, or all for none.
@@ -80,13 +106,13 @@ func withID(list []*api.Instance, id string) []*api.Instance {
 	return slices.DeleteFunc(list, func(in *api.Instance) bool { return in.ID != id })
 }
 
-// nodesOf returns the names of the nodes by id, nil where there are not several: then they
-// are not worth a column. A caller that may not list the nodes sees the ids.
+// nodesOf returns the names of the nodes by id. It returns nil if there is only one: then the table
+// needs no column for them. A caller that may not list the nodes sees ids.
 func (a *app) nodesOf(ctx context.Context, c *client.Client, list []*api.Instance) map[string]string {
 	if a.json || len(list) == 0 {
 		return nil
 	}
-	if names, err := nodeNames(ctx, c); err == nil {
+	if names, err := namesByID(ctx, c); err == nil {
 		if len(names) < 2 {
 			return nil
 		}
@@ -112,7 +138,7 @@ func (a *app) printInstances(list []*api.Instance, q client.InstanceQuery, nodes
 		}
 		return nil
 	}
-	return a.instanceTable(list, nodes).write(a.stdout, a.tableWidth(), a.colors())
+	return a.printTable(a.instanceTable(list, nodes))
 }
 
 func (a *app) instanceTable(list []*api.Instance, nodes map[string]string) *table {
@@ -162,7 +188,7 @@ func withNames(text string, nodes map[string]string) string {
 	return text
 }
 
-// limitsMet tells which limits hold a running program back.
+// limitsMet names the limits that hold a running program back.
 func limitsMet(o *api.Observed) string {
 	var met []string
 	if o.OOMKills > 0 {
@@ -180,7 +206,7 @@ func limitsMet(o *api.Observed) string {
 	return "has met its " + strings.Join(met, ", ")
 }
 
-// stateStyle colours a state by how much attention it wants.
+// stateStyle returns the colour of a state: the more attention it needs, the stronger.
 func stateStyle(state string) string {
 	switch api.State(state) {
 	case api.StateRunning:
@@ -196,11 +222,11 @@ func stateStyle(state string) string {
 	}
 }
 
-// redrawPause keeps a busy server's changes from becoming flicker.
+// redrawPause keeps the list of a busy server from flickering.
 const redrawPause = 250 * time.Millisecond
 
-// watchInstances shows the list again after every change: on a terminal in place, with
-// --json one array a line, else one table after the other.
+// watchInstances prints the list again after every change: in place on a terminal, one array a line
+// with --json, else one table after the other.
 func (a *app) watchInstances(ctx context.Context, q client.InstanceQuery, id string) error {
 	c, err := a.connect()
 	if err != nil {
@@ -209,11 +235,13 @@ func (a *app) watchInstances(ctx context.Context, q client.InstanceQuery, id str
 	defer c.Close()
 	var last string
 	var names map[string]string
-	for list, err := range c.WatchInstances(ctx, q) {
+	for list, err := range c.WatchInstances(ctx, client.InstanceQuery{Service: q.Service, Node: q.Node}) {
 		if err != nil {
 			return err
 		}
-		list = withID(list, id)
+		if list = withID(list, id); q.Live {
+			list = slices.DeleteFunc(list, atRest)
+		}
 		if slices.ContainsFunc(list, func(in *api.Instance) bool { return names[in.Node] == "" }) {
 			names = a.nodesOf(ctx, c, list)
 		}
@@ -235,7 +263,7 @@ func (a *app) showChange(list []*api.Instance, q client.InstanceQuery, names map
 	if list == nil {
 		list = []*api.Instance{}
 	}
-	// What changed in the cluster may not be about these instances.
+	// The change may be about other instances.
 	b, err := json.Marshal(list)
 	if err != nil {
 		return fmt.Errorf("encode output: %w", err)

@@ -17,12 +17,13 @@ import (
 func (a *app) restartCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "restart SERVICE|SERVICE:ID...", Short: "Stop and start instances, or all of a service",
-		Long: `Stops and starts instances and returns once they accept connections. Requests that
-come meanwhile wait. One that 'ten stop' has put to sleep is in weighted traffic again.
+		Long: `Stops and starts instances, and returns once they accept connections. Their
+requests wait meanwhile. An instance that 'ten stop' has put to sleep gets
+weighted traffic again.
 
-Of a service, those that run are restarted one after the other, each once the one before is
-healthy, up to the first that no longer is: for a program that was replaced where it lies.
-What sleeps starts the new one by itself.`,
+Name a service after you have changed its code. Its running and failed instances
+restart one after the other. The command waits for each to be healthy, and stops
+if a healthy one breaks. Sleeping instances get the new code when they wake.`,
 		Example:           "  ten restart notes:alice\n  ten restart notes",
 		Args:              between(1, -1),
 		ValidArgsFunction: a.completeRestart,
@@ -30,7 +31,7 @@ What sleeps starts the new one by itself.`,
 			if len(args) == 1 && !strings.Contains(args[0], ":") {
 				return a.restartAll(cmd.Context(), args[0])
 			}
-			return a.each(cmd.Context(), cmd, args, "restarting %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
+			return a.each(cmd, args, "restarting %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
 				return c.Restart(ctx, ref)
 			}, func(ref api.Ref, in *api.Instance) string {
 				return fmt.Sprintf("%s is %s again%s", ref, in.State(), at(in))
@@ -39,13 +40,13 @@ What sleeps starts the new one by itself.`,
 	}
 }
 
-// restartAll restarts what runs of a service, up to the first instance that was healthy before and
-// is not after it. Those that were not come last, and stop nothing.
+// restartAll restarts a service's running and failed instances, the healthy ones first. It stops at the
+// first one that was healthy and does not become so again. A failure of the others stops nothing.
 func (a *app) restartAll(ctx context.Context, service string) error {
 	var list []*api.Instance
 	err := a.call(ctx, "listing instances", answerTime, func(ctx context.Context, c *client.Client) (err error) {
 		if _, err = c.Service(ctx, service); err == nil {
-			list, err = c.Instances(ctx, client.InstanceQuery{Service: service, Live: true})
+			list, err = withFailed(ctx, c, client.InstanceQuery{Service: service, Live: true})
 		}
 		return err
 	})
@@ -82,7 +83,7 @@ func (a *app) restartWell(ctx context.Context, ref api.Ref, what string) error {
 		if _, err := c.Restart(ctx, ref); err != nil {
 			return err
 		}
-		return a.settled(ctx, func() (settled bool, err error) {
+		return a.poll(ctx, func() (done bool, err error) {
 			h, err = c.InstanceHealth(ctx, ref)
 			return err == nil && !h.Unsettled() && h.State != api.StateDegraded, err
 		})

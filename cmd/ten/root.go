@@ -1,29 +1,42 @@
 package main
 
-import "github.com/spf13/cobra"
+import (
+	"strings"
 
-const rootHelp = `ten runs many small single-tenant programs on a server: it declares, runs, routes
-to, puts to sleep and wakes them.
+	"github.com/spf13/cobra"
+)
 
-'ten serve' is the server. The other commands talk to the one that --server names, else
-through the local socket in the data directory if there is one, else, unless --data-dir
-is given, to http://127.0.0.1:8080.`
+const rootHelp = `ten runs many small single-tenant programs on a server. It routes requests to
+them, puts them to sleep when they are idle, and wakes them.
 
-const environmentHelp = `The environment that ten reads. A flag wins over its variable.
+To begin, run 'ten init' and 'ten serve' in your app's directory. 'ten deploy'
+sends the app to servers elsewhere.
+
+The other commands talk to the server that --server names. The default is the
+socket in the data directory. Without that socket and without --data-dir they
+try http://127.0.0.1:8080.`
+
+const environmentHelp = `ten reads these variables. A flag wins over its variable.
 
   TENEMENT_SERVER    servers to talk to, separated by commas: http://host:port,
                      https://host:port or unix:///path/ten.sock
-  TENEMENT_TOKEN     the token to present; without it {data_dir}/api_token is read,
-                     which goes to servers on this machine only
+  TENEMENT_TOKEN     the token to present; servers on this machine get
+                     {data_dir}/api_token by default
+  TENEMENT_CA        the CA of https servers, as PEM or the path of a PEM file
   TENEMENT_DATA_DIR  the data directory of the server on this machine
   TENEMENT_CONFIG    the configuration file (tenement.toml)
-  TENEMENT_PORT, TENEMENT_DOMAIN, TENEMENT_LOG_MAX_AGE …
+  TENEMENT_PORT, TENEMENT_DOMAIN, TENEMENT_LOG_MAX_AGE ...
                      every key of [settings], for 'ten serve' and 'ten config'
-  NO_COLOR           if not empty: no colours`
+  NO_COLOR           turns colours off if it is not empty
+
+TEN_X means the same as TENEMENT_X, and TEN_ENDPOINTS the same as
+TENEMENT_SERVER. The name in the list wins if both are set. --data-dir wins over
+a server and a token from the other names.`
 
 // The groups of commands in the help.
 const (
 	groupInstances = "instances"
+	groupDeploy    = "deploy"
 	groupServer    = "server"
 	groupCluster   = "cluster"
 	groupSetup     = "setup"
@@ -37,6 +50,7 @@ func newRoot(a *app) *cobra.Command {
 		PersistentPreRun: func(*cobra.Command, []string) { a.parsed = true },
 	})
 	root.SetUsageTemplate(usageTemplate)
+	root.SetHelpFunc(printHelp)
 	root.SetFlagErrorFunc(flagError)
 	root.SetHelpCommand(helpCommand())
 	root.SetVersionTemplate("ten {{.Version}}\n")
@@ -44,10 +58,11 @@ func newRoot(a *app) *cobra.Command {
 	flags.StringSliceVar(&a.servers, "server", nil, "`URL` of the server, several for fail-over (TENEMENT_SERVER)")
 	flags.StringVar(&a.token, "token", "", "`token` to present (TENEMENT_TOKEN)")
 	flags.StringVar(&a.dataDir, "data-dir", "", "data `directory` of the server on this machine (TENEMENT_DATA_DIR)")
-	flags.BoolVar(&a.json, "json", false, "print JSON")
+	flags.BoolVar(&a.json, "json", false, "print JSON (not for "+strings.Join(withoutJSON, ", ")+")")
 	flags.BoolVar(&a.noColor, "no-color", false, "no colours (NO_COLOR)")
 
 	root.AddGroup(
+		&cobra.Group{ID: groupDeploy, Title: "Deploying:"},
 		&cobra.Group{ID: groupInstances, Title: "Instances:"},
 		&cobra.Group{ID: groupServer, Title: "The server:"},
 		&cobra.Group{ID: groupCluster, Title: "The cluster:"},
@@ -59,13 +74,18 @@ func newRoot(a *app) *cobra.Command {
 			root.AddCommand(c)
 		}
 	}
-	add(groupInstances, a.spawnCommand(), a.stopCommand(), a.removeCommand(), a.restartCommand(), a.psCommand(), a.healthCommand(),
-		a.weightCommand(), a.deployCommand(), a.routeCommand(), a.logsCommand(), a.serviceCommand(), a.fleetCommand(), a.scaleCommand(), a.routesCommand(),
+	add(groupDeploy, a.deployCommand(), a.pushCommand(), a.rolloutCommand(), a.historyCommand(), a.rollbackCommand(), a.envCommand(), a.limitsCommand(), a.bundlesCommand())
+	add(groupInstances, a.spawnCommand(), a.stopCommand(), a.removeCommand(), a.restartCommand(), a.migrateCommand(), a.psCommand(), a.healthCommand(),
+		a.weightCommand(), a.routeCommand(), a.logsCommand(), a.execCommand(), a.serviceCommand(), a.fleetCommand(), a.scaleCommand(), a.routesCommand(),
 		a.storageCommand(), a.dataSnapshotCommand())
-	add(groupServer, a.serveCommand(), a.upgradeCommand(), a.tokenGenCommand(), a.tokenCommand(), a.eventsCommand())
+	add(groupInstances, a.runOnceCommand(), a.jobsCommand())
+	add(groupInstances, a.startCommand(), a.listCommand(), a.statusCommand())
+	add(groupServer, a.serveCommand(), a.reloadCommand(), a.upgradeCommand(), a.tokenGenCommand(), a.tokenCommand(), a.eventsCommand())
 	add(groupCluster, a.nodesCommand(), a.nodeCommand(), a.planCommand(), a.joinTokenCommand(), a.secretCommand(), a.clusterCommand())
+	add(groupCluster, a.backupCommand(), a.restoreCommand())
 	add(groupSetup, a.initCommand(), a.configCommand(), a.installCommand(), a.uninstallCommand(), a.caddyCommand(), a.providerCommand(), a.sandboxCommand(), a.doctorCommand(), a.versionCommand(), a.licensesCommand())
 	root.AddCommand(
+		a.packageCommand(),
 		&cobra.Command{Use: "exit-codes", Short: "The exit codes of ten", Long: exitCodesHelp},
 		&cobra.Command{Use: "environment", Short: "The environment variables that ten reads", Long: environmentHelp},
 	)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,36 +19,20 @@ import (
 func (a *app) routesCommand() *cobra.Command {
 	return group(&cobra.Command{
 		Use: "routes", Short: "Send hosts and paths to instances, fleets and services",
-		Long: `A route sends the requests for its hosts and paths to its backends, each of which gets
-its share by weight. It comes before the hosts that services and instances have by
-themselves. In the mode 'pause' requests are held until the mode is another, in
-'maintenance' they are answered with 503 and a message.
+		Long: `A route sends the requests for its hosts and paths to its backends, by weight.
+Routes take precedence over the default hosts of services and instances. The
+mode 'pause' holds requests until the mode changes. The mode 'maintenance'
+answers with 503 and a message.
 
-'ten route' is about the host of one service: it moves its traffic between instances.`,
+'ten route' is another command: it moves one service's traffic between
+instances.`,
 	}, a.routesListCommand(), a.routesShowCommand(), a.routesSetCommand(), a.routesSwapCommand(), a.routesRemoveCommand())
 }
 
 func (a *app) routesListCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "ls", Aliases: []string{"list"}, Short: "List the routes", Args: between(0, 0), Example: "  ten routes ls",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			var routes []*api.RouteStatus
-			err := a.call(cmd.Context(), "listing routes", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				routes, err = c.Routes(ctx)
-				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return printList(a, routes)
-			case len(routes) == 0:
-				a.note("no routes; 'ten routes set' makes one")
-				return nil
-			}
-			return routesTable(routes).write(a.stdout, a.tableWidth(), a.colors())
-		},
-	}
+	return lists(a, &cobra.Command{
+		Use: "ls", Aliases: []string{"list"}, Short: "List the routes", Example: "  ten routes ls",
+	}, "routes", (*client.Client).Routes, "no routes; 'ten routes set' makes one", routesTable)
 }
 
 func routesTable(routes []*api.RouteStatus) *table {
@@ -63,10 +48,7 @@ func routesTable(routes []*api.RouteStatus) *table {
 		for i := range r.Effective {
 			backends = append(backends, r.Effective[i].String()+" "+percent(r.Effective[i].Share))
 		}
-		hosts := strings.Join(r.Hosts, ", ")
-		if hosts == "" {
-			hosts = "(the domain)"
-		}
+		hosts := cmp.Or(strings.Join(r.Hosts, ", "), "(the domain)")
 		t.rows = append(t.rows, []string{r.Name, hosts, strings.Join(r.Paths, ", "), string(r.Mode), strings.Join(backends, ", ")})
 	}
 	return t
@@ -89,13 +71,9 @@ func (a *app) routesShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: "Show a route, and what each backend gets now and why", Args: between(1, 1),
 		Example:           "  ten routes show shop",
-		ValidArgsFunction: a.completeRoutes,
+		ValidArgsFunction: complete(1, a.routeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var r *api.RouteStatus
-			err := a.call(cmd.Context(), "asking for the route", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				r, err = c.StoredRoute(ctx, args[0])
-				return err
-			})
+			r, err := fetchWith(cmd.Context(), a, "asking for the route", answerTime, (*client.Client).StoredRoute, args[0])
 			switch {
 			case err != nil:
 				return lookUp(err, seeRoutes)
@@ -108,20 +86,15 @@ func (a *app) routesShowCommand() *cobra.Command {
 }
 
 func (a *app) showRoute(r *api.RouteStatus) error {
-	lines := [][2]string{{"route", r.Name}, {"hosts", strings.Join(r.Hosts, ", ")}, {"paths", strings.Join(r.EffectivePaths(), ", ")}, {"mode", string(r.Mode)}}
-	if len(r.Hosts) == 0 {
-		lines[1][1] = "the domain of the servers"
+	lines := [][2]string{
+		{"route", r.Name},
+		{"hosts", cmp.Or(strings.Join(r.Hosts, ", "), "the domain of the servers")},
+		{"paths", strings.Join(r.EffectivePaths(), ", ")},
+		{"mode", string(r.Mode)},
+		{"message", r.Message},
 	}
-	if r.Message != "" {
-		lines = append(lines, [2]string{"message", r.Message})
-	}
-	for _, l := range lines {
-		if err := a.printf("%-8s %s\n", l[0], cleanText(l[1])); err != nil {
-			return err
-		}
-	}
-	if len(r.Effective) == 0 {
-		return nil
+	if err := a.printPairs(8, lines); err != nil || len(r.Effective) == 0 {
+		return err
 	}
 	t := &table{columns: []column{
 		{title: "BACKEND", min: 12}, {title: "WEIGHT", right: true}, {title: "GETS", right: true}, {title: "WHY", min: 20, optional: true},
@@ -137,34 +110,34 @@ func (a *app) showRoute(r *api.RouteStatus) error {
 	if err := a.printf("\n"); err != nil {
 		return err
 	}
-	return t.write(a.stdout, a.tableWidth(), a.colors())
+	return a.printTable(t)
 }
 
 // routeFlags are what `ten routes set` can change.
 type routeFlags struct {
-	hosts, paths, backends, fleets  []string
-	mode, message                   string
-	setHosts, setPaths, setBackends bool
-	setMode, setMessage             bool
+	hosts, paths, backends, fleets []string
+	mode, message                  string
 }
 
 func (a *app) routesSetCommand() *cobra.Command {
 	var o routeFlags
 	cmd := &cobra.Command{
 		Use: "set NAME", Short: "Make or change a route",
-		Long: `Makes a route, or changes what the flags name and leaves the rest; the backends are
-replaced together. A backend is SERVICE:ID for an instance or SERVICE for all of a service
-by its own weights, and with --fleet SERVICE:NAME for a fleet; =WEIGHT behind it is its
-share, 0 to 100, by default 100. A backend need not exist yet. Without hosts the paths are
-those of the servers' own domain. Returns once the server that answers routes by it.`,
-		Example: "  ten routes set shop --host shop.example.com --backend web:v1=90 --backend web:v2=10\n" +
+		Long: `Makes a route, or changes the settings that the flags name. New backends replace
+all earlier ones.
+
+A backend is an instance (SERVICE:ID), a whole service with its own weights
+(SERVICE), or a fleet (--fleet SERVICE:NAME). Append =WEIGHT to set its share,
+from 0 to the default of 100. A backend need not exist yet. A route without
+hosts applies to the servers' own domain. The command returns once the answering
+server uses the route.`,
+		Example: "  ten routes set shop --host shop.example.com \\\n    --backend web:v1=90 --backend web:v2=10\n" +
 			"  ten routes set shop --mode maintenance --message 'Back at 10.'\n" +
 			"  ten routes set docs --path /docs --fleet docs:all",
 		Args:              between(1, 1),
-		ValidArgsFunction: a.completeRoutes,
+		ValidArgsFunction: complete(1, a.routeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o.note(cmd)
-			return a.changeRoute(cmd, args[0], &o)
+			return a.changeRoute(cmd, args[0], func(r *api.Route) error { return o.apply(cmd.Flags().Changed, r) })
 		},
 	}
 	f := cmd.Flags()
@@ -175,33 +148,26 @@ those of the servers' own domain. Returns once the server that answers routes by
 	f.StringVar(&o.mode, "mode", "", "`live`, pause or maintenance")
 	f.StringVar(&o.message, "message", "", "`text` for clients while the mode is maintenance; '' for the usual one")
 	must(cmd.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions([]string{"live", "pause", "maintenance"}, noFiles)))
-	must(cmd.RegisterFlagCompletionFunc("backend", a.completeBackend))
-	must(cmd.RegisterFlagCompletionFunc("fleet", a.completeFleetFlag))
+	must(cmd.RegisterFlagCompletionFunc("backend", completeFlag(a.serviceNames, a.instanceNames)))
+	must(cmd.RegisterFlagCompletionFunc("fleet", completeFlag(a.fleetNames)))
 	return cmd
 }
 
-// note takes down which flags were given.
-func (o *routeFlags) note(cmd *cobra.Command) {
-	given := cmd.Flags().Changed
-	o.setHosts, o.setPaths, o.setBackends = given("host"), given("path"), given("backend") || given("fleet")
-	o.setMode, o.setMessage = given("mode"), given("message")
-}
-
-// apply changes what the flags name.
-func (o *routeFlags) apply(r *api.Route) error {
-	if o.setHosts {
+// apply changes what the given flags name.
+func (o *routeFlags) apply(given func(flag string) bool, r *api.Route) error {
+	if given("host") {
 		r.Hosts = withoutEmpty(o.hosts)
 	}
-	if o.setPaths {
+	if given("path") {
 		r.Paths = withoutEmpty(o.paths)
 	}
-	if o.setMode {
+	if given("mode") {
 		r.Mode = api.RouteMode(o.mode)
 	}
-	if o.setMessage {
+	if given("message") {
 		r.Message = o.message
 	}
-	if !o.setBackends {
+	if !given("backend") && !given("fleet") {
 		return nil
 	}
 	r.Backends = nil
@@ -251,16 +217,10 @@ func parseBackend(text, flag, want string) (api.Backend, error) {
 func (a *app) routesSwapCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "swap NAME OTHER", Short: "Give two routes each other's hosts and paths", Args: between(2, 2),
-		Long: `Gives two routes each other's hosts and paths, in one step: no request meets neither. What
-they lead to and their modes stay as they are.`,
-		Example: "  ten routes swap shop shop-next",
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 1 {
-				return nil, noFiles
-			}
-			names, _ := a.completeRoutes(cmd, nil, prefix)
-			return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(args, name) }), noFiles
-		},
+		Long: `Swaps the hosts and paths of two routes in one step, so that every request finds
+one of them. Each route keeps its backends and its mode.`,
+		Example:           "  ten routes swap shop shop-next",
+		ValidArgsFunction: complete(2, a.routeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == args[1] {
 				return refused(cmd, &api.FieldError{Field: "OTHER", Got: args[1], Want: "another route than NAME"})
@@ -301,7 +261,7 @@ func swapRoutes(ctx context.Context, c *client.Client, name, other string) ([]*a
 	return c.ChangeRoutes(ctx, api.RoutesRequest{Put: []api.RoutePut{{Route: one.Route, IfMatch: &one.Revision}, {Route: two.Route, IfMatch: &two.Revision}}})
 }
 
-// unlessStale does a change again while others were faster, but not for ever.
+// unlessStale makes a change again when somebody else was faster, a few times at most.
 func unlessStale(change func() error) error {
 	const attempts = 5
 	for attempt := 1; ; attempt++ {
@@ -311,8 +271,9 @@ func unlessStale(change func() error) error {
 	}
 }
 
-// changeRoute changes a route, or makes it, however often others change it meanwhile.
-func (a *app) changeRoute(cmd *cobra.Command, name string, o *routeFlags) error {
+// changeRoute changes or makes a route. When somebody else changes it at the same time, it tries
+// again.
+func (a *app) changeRoute(cmd *cobra.Command, name string, change func(*api.Route) error) error {
 	if !api.ValidName(name) {
 		return refused(cmd, &api.FieldError{Field: "NAME", Got: name, Want: "1 to 63 of a-z 0-9 _ -, the first a letter or digit"})
 	}
@@ -327,7 +288,7 @@ func (a *app) changeRoute(cmd *cobra.Command, name string, o *routeFlags) error 
 				return err
 			}
 			revision := r.Revision
-			if err := o.apply(&r.Route); err != nil {
+			if err := change(&r.Route); err != nil {
 				return refused(cmd, err)
 			}
 			if _, err = c.PutRoute(ctx, &r.Route, &revision); err == nil {
@@ -336,21 +297,18 @@ func (a *app) changeRoute(cmd *cobra.Command, name string, o *routeFlags) error 
 			return err
 		})
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return routeHint(err)
-	case a.json:
-		return a.printJSON(out)
 	}
 	for i := range out.Effective {
-		if e := &out.Effective[i]; strings.HasPrefix(e.Reason, "unknown") {
+		if e := &out.Effective[i]; !a.json && strings.HasPrefix(e.Reason, "unknown") {
 			a.note("%s gets nothing yet: %s", cleanText(e.String()), cleanText(e.Reason))
 		}
 	}
-	return a.printf("%s is %s\n", cleanText(out.Name), modeText(out))
+	return a.printResult(out, "%s is %s", out.Name, modeText(out))
 }
 
-// routeHint says which flag sets what is missing.
+// routeHint adds to an error about a missing field which flag sets that.
 func routeHint(err error) error {
 	e, ok := errors.AsType[*api.Error](err)
 	if !ok || len(e.Fields) == 0 || e.Fields[0].Got != "" {
@@ -374,7 +332,7 @@ func modeText(r *api.RouteStatus) string {
 		}
 	}
 	if len(gets) == 0 {
-		return "live, but no backend takes requests; 'ten routes show " + cleanText(r.Name) + "' says why"
+		return "live, but no backend takes requests; 'ten routes show " + r.Name + "' says why"
 	}
 	return "live: " + strings.Join(gets, ", ")
 }
@@ -382,35 +340,16 @@ func modeText(r *api.RouteStatus) string {
 func (a *app) routesRemoveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rm NAME", Short: "Remove a route", Args: between(1, 1), Example: "  ten routes rm shop",
-		Long:              "Removes a route. What it led to stays as it is.",
-		ValidArgsFunction: a.completeRoutes,
+		Long:              `Removes a route. Its backends keep running.`,
+		ValidArgsFunction: complete(1, a.routeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := a.call(cmd.Context(), "removing "+args[0], answerTime, func(ctx context.Context, c *client.Client) error {
 				return c.DeleteRoute(ctx, args[0], nil)
 			})
-			if err != nil || a.json {
+			if err != nil {
 				return lookUp(err, seeRoutes)
 			}
-			return a.printf("%s is removed\n", cleanText(args[0]))
+			return a.printResult(nil, "%s is removed", args[0])
 		},
 	}
-}
-
-// completeRoutes completes a route as the only argument.
-func (a *app) completeRoutes(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, noFiles
-	}
-	return matching(named(cmd.Context(), a, (*client.Client).Routes, func(r *api.RouteStatus) string { return r.Name }), nil, prefix), noFiles
-}
-
-// completeBackend completes an instance or a service as the value of a flag.
-func (a *app) completeBackend(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	names := append(a.serviceNames(cmd.Context()), a.instanceNames(cmd.Context(), "")...)
-	return matching(names, nil, prefix), noFiles
-}
-
-// completeFleetFlag completes a fleet as the value of a flag.
-func (a *app) completeFleetFlag(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
-	return a.completeFleets(cmd, nil, prefix)
 }

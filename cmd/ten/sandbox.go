@@ -21,13 +21,14 @@ tells whether it is there and works.`,
 
 func (a *app) sandboxInstallCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "install", Short: "Build gVisor's runtime, runsc, and put it where 'ten serve' finds it",
-		Long: `Builds the version of gVisor's runsc that this ten was tested with, by the Go on this
-machine, and tries it. That takes minutes, 2 GB of disk for Go's caches and a connection
-to Go's module proxy. Where it is there already, it is only tried. Run it as root; a
-server that runs need not be restarted.
+		Use: "install", Short: "Build and install runsc, gVisor's runtime",
+		Long: `Builds and tests the version of gVisor's runsc that this ten was tested with.
+The build needs Go, a few minutes, 2 GB of disk and a connection to Go's module
+proxy. An existing runsc is only tested. Run the command as root. A running
+server needs no restart.
 
-Without Go, put a runsc into the server's PATH: https://gvisor.dev/docs/user_guide/install`,
+Without Go, put a runsc into the server's PATH:
+https://gvisor.dev/docs/user_guide/install`,
 		Example: "  ten sandbox install",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -36,16 +37,13 @@ Without Go, put a runsc into the server's PATH: https://gvisor.dev/docs/user_gui
 			}
 			var out installedSandbox
 			err := a.wait("building runsc", func() (err error) {
-				out.File, err = a.hooks.InstallSandbox(cmd.Context(), a.waiting.Load().say)
+				out.File, err = a.hooks.InstallSandbox(cmd.Context(), a.remark)
 				return err
 			})
 			if err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(out)
-			}
-			return a.printf("%s works: services may have isolation = \"sandbox\".\n", out.File)
+			return a.printResult(out, "%s works: services may have isolation = \"sandbox\".", out.File)
 		},
 	}
 }

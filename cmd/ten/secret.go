@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,9 +16,9 @@ func (a *app) secretCommand() *cobra.Command {
 	var out string
 	cmd := alone(&cobra.Command{
 		Use: "secret", Short: "Print or replace the cluster's secret",
-		Long: `Prints the secret of the cluster that the server on this machine is of, for
-'ten serve --secret-file' on a server that is to join it. Whoever knows it can join,
-read and change everything: 'ten join-token' makes something weaker.`,
+		Long: `Prints the secret of this machine's cluster. Another server joins with it by
+'ten serve --secret-file'. Anybody who has the secret can join, read and change
+everything. 'ten join-token' makes a token that you can limit and revoke.`,
 		Example: "  ten secret --out secret",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -38,7 +37,7 @@ read and change everything: 'ten join-token' makes something weaker.`,
 	return cmd
 }
 
-// printSecret prints a secret, unless it goes to a file.
+// printSecret prints a secret, or writes it to a file if out names one.
 func (a *app) printSecret(text, out string) error {
 	if out != "" {
 		if err := a.keep(out, text); err != nil || !a.json {
@@ -52,8 +51,7 @@ func (a *app) printSecret(text, out string) error {
 	return a.printf("%s\n", text)
 }
 
-// localDirectory returns the data directory for a command that works on it by itself,
-// without the server's API.
+// localDirectory returns the data directory, for a command that reads it without asking the server.
 func (a *app) localDirectory(cmd *cobra.Command, supported bool) (string, error) {
 	if !supported {
 		return "", fmt.Errorf("%s needs Linux", cmd.CommandPath())
@@ -64,7 +62,7 @@ func (a *app) localDirectory(cmd *cobra.Command, supported bool) (string, error)
 	return a.dataDirectory()
 }
 
-// localError adds to an error about the data directory what to do about it.
+// localError adds a hint to an error about the data directory.
 func localError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
@@ -79,10 +77,10 @@ func localError(err error) error {
 func (a *app) secretNewCommand() *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
-		Use: "new", Short: "Print a new secret, for a cluster that is yet to be", Args: between(0, 0),
-		Long: "Makes a secret for a cluster that is yet to be and prints it. 'ten serve' makes its own\n" +
-			"where none is given: this is for servers that are set up together.",
-		Example: "  ten secret new --out secret   # then on each: ten serve --secret-file secret --join A,B,C --bootstrap-expect 3",
+		Use: "new", Short: "Print a secret for a new cluster", Args: between(0, 0),
+		Long: `Makes and prints a secret for a new cluster whose servers are set up together. A
+single 'ten serve' makes its own secret.`,
+		Example: "  ten secret new --out secret\n  ten serve --secret-file secret --join A,B,C --bootstrap-expect 3  # on each",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.hooks.NewSecret == nil {
 				return fmt.Errorf("%s needs Linux", cmd.CommandPath())
@@ -101,39 +99,27 @@ func (a *app) secretNewCommand() *cobra.Command {
 func (a *app) secretRotateCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rotate", Short: "Replace the cluster's secret, on all nodes", Args: between(0, 0),
-		Long: `Begins to replace the cluster's secret by a new one. It goes on by itself, without an
-interruption: all nodes learn the new one, then all use it, then all forget the old one.
-'ten secret status' shows how far it is. A node that is down keeps it from going on. No node
-can join meanwhile, and join tokens of before are worth nothing afterwards.`,
+		Long: `Begins to replace the cluster's secret, without an interruption. All nodes learn
+the new secret, then use it, then forget the old one. 'ten secret status' shows
+the progress. The rotation waits for nodes that are down. No node can join
+meanwhile, and earlier join tokens stop working.`,
 		Example: "  ten secret rotate && ten secret status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var s *api.SecretStatus
-			err := a.call(cmd.Context(), "rotating the secret", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				s, err = c.RotateSecret(ctx)
+			s, err := fetch(cmd.Context(), a, "rotating the secret", answerTime, (*client.Client).RotateSecret)
+			if err != nil {
 				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return a.printJSON(s)
-			default:
-				return a.printf("the secret is being replaced; 'ten secret status' shows how far that is\n")
 			}
+			return a.printResult(s, "the secret is being replaced; 'ten secret status' shows how far that is")
 		},
 	}
 }
 
 func (a *app) secretStatusCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Tell how far the replacement of the secret is", Args: between(0, 0),
+		Use: "status", Short: "Show the progress of 'ten secret rotate'", Args: between(0, 0),
 		Example: "  ten secret status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			var s *api.SecretStatus
-			err := a.call(cmd.Context(), "asking", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				s, err = c.Secret(ctx)
-				return err
-			})
+			s, err := fetch(cmd.Context(), a, "asking", answerTime, (*client.Client).Secret)
 			switch {
 			case err != nil:
 				return err
@@ -143,12 +129,12 @@ func (a *app) secretStatusCommand() *cobra.Command {
 			if err := a.printf("%s\n", secretText(s)); err != nil {
 				return err
 			}
-			return secretTable(s).write(a.stdout, a.tableWidth(), a.colors())
+			return a.printTable(secretTable(s))
 		},
 	}
 }
 
-// secretText tells in a sentence how far a rotation is.
+// secretText says in a sentence how far a rotation is.
 func secretText(s *api.SecretStatus) string {
 	confirmed := 0
 	for _, n := range s.Nodes {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,167 +14,83 @@ import (
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/internal/build"
 	"github.com/tenement-fleet/tenement/internal/licenses"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 func (a *app) serveCommand() *cobra.Command {
-	var o serveOptions
-	var n portFlags
+	var options func() config.Options
 	cmd := &cobra.Command{
 		Use: "serve", Short: "Run the server",
-		Long: `Runs the server with the services of tenement.toml, until SIGINT (Ctrl-C), which also
-stops the instances, or SIGTERM, which lets them run on for the next 'ten serve' to
-find. Flags win over TENEMENT_* variables, which win over the file. Without --config
-it reads ./tenement.toml, ~/.config/tenement/tenement.toml or /etc/tenement/tenement.toml,
-the first that there is.`,
+		Long: `Runs the server with the services of tenement.toml. Ctrl-C stops the server and
+its instances. SIGTERM leaves the instances running for the next 'ten serve'.
+
+Flags win over variables, which win over the file. The default file is the first
+that exists of ./tenement.toml, ~/.config/tenement/tenement.toml and
+/etc/tenement/tenement.toml.`,
 		Example: "  ten serve\n  ten serve --config /etc/tenement/tenement.toml --port 80 --domain example.com",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.hooks.Serve == nil {
 				return fmt.Errorf("ten serve needs Linux, this is %s; the other commands work here with --server", runtime.GOOS)
 			}
-			o.finish(a, cmd, n)
-			var tell func(serving)
+			var tell func(*config.Config)
 			if a.screen.out {
-				tell = a.guide
+				tell = func(c *config.Config) { a.guide(c, os.Args[0]) }
 			}
-			if err := a.hooks.Serve(cmd.Context(), o, tell); err != nil {
-				return &hintError{err: err} // which tells the cure itself: it is no client's
+			if err := a.hooks.Serve(cmd.Context(), options(), tell); err != nil {
+				return &hintError{err: err} // without a hint for clients: the error names the cure
 			}
 			return nil
 		},
 	}
-	o.flags(cmd, &n)
+	options = a.serveFlags(cmd)
 	return cmd
 }
 
 func (a *app) configCommand() *cobra.Command {
-	var o serveOptions
-	var n portFlags
+	var options func() config.Options
 	cmd := &cobra.Command{
 		Use: "config", Short: "Print the configuration that 'ten serve' would run with",
-		Long:    "Checks tenement.toml, the environment and the flags as 'ten serve' does, and prints\nwhat they come to: a tenement.toml with every default spelled out.",
+		Long: `Checks tenement.toml, the environment and the flags as 'ten serve' does. It
+prints the result as a tenement.toml with every default spelled out.`,
 		Example: "  ten config\n  ten config --config notes.toml --json | jq .services",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if a.hooks.Config == nil {
+			if a.hooks.Load == nil {
 				return fmt.Errorf("ten config needs Linux, this is %s", runtime.GOOS)
 			}
-			o.finish(a, cmd, n)
-			text, value, err := a.hooks.Config(o)
-			switch {
-			case err != nil:
+			cfg, err := a.hooks.Load(options())
+			if err != nil {
 				return err
-			case a.json:
-				return a.printJSON(value)
-			default:
-				return a.printf("%s", text)
 			}
+			return a.printConfig(cfg.Redacted())
 		},
 	}
-	o.flags(cmd, &n)
+	options = a.serveFlags(cmd)
 	return cmd
 }
 
-func (a *app) initCommand() *cobra.Command {
-	var name, command, file string
-	cmd := &cobra.Command{
-		Use: "init", Short: "Write a commented tenement.toml",
-		Long: "Writes a tenement.toml that has every key of use at its default, commented out, with what it\n" +
-			"means. With --command its service is one that 'ten serve' runs at once.",
-		Example: "  ten init\n  ten init --name notes --command 'python3 app.py'",
-		Args:    between(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if a.hooks.Sample == nil {
-				return fmt.Errorf("ten init needs Linux, this is %s", runtime.GOOS)
-			}
-			if name == "" {
-				name = nameOfDirectory()
-			}
-			if !api.ValidName(name) {
-				return refused(cmd, &api.FieldError{Field: "--name", Got: name, Want: "1 to 63 of a-z 0-9 _ -, the first a letter or digit"})
-			}
-			if err := writeNew(file, a.hooks.Sample(name, command, nil)); err != nil {
-				return err
-			}
-			if a.json {
-				return a.printJSON(map[string]string{"file": file, "service": name})
-			}
-			next := "edit it, then 'ten serve'"
-			if command == "" {
-				next = "take the # from its service and give it a command, then 'ten serve'"
-			}
-			return a.printf("wrote %s with service %s\nnext: %s\n", file, name, next)
-		},
+func (a *app) printConfig(cfg *config.Config) error {
+	if a.json {
+		return a.printJSON(cfg)
 	}
-	cmd.Flags().StringVar(&name, "name", "", "`name` of the service (default: after the directory)")
-	cmd.Flags().StringVar(&command, "command", "", "`command` that it runs, in one string")
-	cmd.Flags().StringVar(&file, "config", "tenement.toml", "`file` to write")
-	return cmd
-}
-
-// writeNew writes a file that must not exist yet.
-func writeNew(path string, text []byte) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644) //nolint:gosec // a configuration file holds no secrets and may be read by all
-	if errors.Is(err, os.ErrExist) {
-		return &hintError{
-			err:  fmt.Errorf("write %s: it exists already", path),
-			hint: "edit it, or write another one with --config FILE",
-		}
+	head := ""
+	if cfg.File != "" {
+		head = "# " + cfg.File + "\n"
 	}
-	if err != nil {
-		return fmt.Errorf("write configuration: %w", err)
+	for i := range cfg.Missing {
+		head += "# missing here: " + cfg.Missing[i].Error() + "\n"
 	}
-	_, err = f.Write(text)
-	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("write configuration: %w", err)
-	}
-	return nil
-}
-
-// nameOfDirectory makes a service name of the working directory's.
-func nameOfDirectory() string {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "app"
-	}
-	return nameFrom(filepath.Base(dir))
-}
-
-func nameFrom(text string) string {
-	out := []byte{}
-	for i := range len(text) {
-		c := text[i]
-		switch {
-		case 'A' <= c && c <= 'Z':
-			c += 'a' - 'A'
-		case 'a' <= c && c <= 'z', '0' <= c && c <= '9', c == '_', c == '-':
-		default:
-			c = '-'
-		}
-		if (c == '-' || c == '_') && (len(out) == 0 || out[len(out)-1] == c) {
-			continue
-		}
-		if len(out) < api.MaxNameLen {
-			out = append(out, c)
-		}
-	}
-	for len(out) > 0 && (out[len(out)-1] == '-' || out[len(out)-1] == '_') {
-		out = out[:len(out)-1]
-	}
-	if len(out) == 0 {
-		return "app"
-	}
-	return string(out)
+	return a.printf("%s%s", head, cfg.Render())
 }
 
 func (a *app) upgradeCommand() *cobra.Command {
 	var binary string
 	cmd := &cobra.Command{
-		Use: "upgrade", Short: "Replace the running server by a new binary without a failed request",
-		Long: `Makes the server on this machine hand its listeners to a new process and leave. No
-instance is restarted and no request fails. The new process is started from the path
-that the server was started from, where the new binary should lie by now, or from
---binary.`,
+		Use: "upgrade", Short: "Replace the server's binary without a failed request",
+		Long: `Makes the server on this machine hand its listeners to a new process and end. No
+instance is restarted and no request fails. First put the new binary at the path
+that the server was started from, or name it with --binary.`,
 		Example: "  install -m 755 ten /usr/local/bin/ten && ten upgrade\n  ten upgrade --binary ./bin/ten",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -190,12 +105,8 @@ that the server was started from, where the new binary should lie by now, or fro
 				}
 				req.Path = path
 			}
-			a.aged = true // who answers is the server that was replaced, and has no leader any more
-			var out *api.UpgradeResult
-			err := a.call(cmd.Context(), "waiting until the new process serves", waitTime, func(ctx context.Context, c *client.Client) (err error) {
-				out, err = c.Upgrade(ctx, req)
-				return err
-			})
+			a.aged = true // the answer comes from the old server, which has no leader any more
+			out, err := fetchWith(cmd.Context(), a, "waiting until the new process serves", waitTime, (*client.Client).Upgrade, req)
 			switch {
 			case err != nil:
 				return err
@@ -215,7 +126,7 @@ that the server was started from, where the new binary should lie by now, or fro
 
 func (a *app) licensesCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "licenses", Short: "Print the licences of ten and of all that is in it", Args: between(0, 0),
+		Use: "licenses", Short: "Print the licences of ten and its libraries", Args: between(0, 0),
 		Example: "  ten licenses > LICENSES.txt",
 		RunE: func(*cobra.Command, []string) error {
 			if a.json {

@@ -18,38 +18,17 @@ import (
 )
 
 func (a *app) serviceCommand() *cobra.Command {
-	list := &cobra.Command{
-		Use: "list", Short: "List the services", Args: between(0, 0), Example: "  ten service list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			var services []*api.Service
-			err := a.call(cmd.Context(), "listing services", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				services, err = c.Services(ctx)
-				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return printList(a, services)
-			case len(services) == 0:
-				a.note("no services; declare one in tenement.toml or with 'ten service apply'")
-				return nil
-			}
-			return serviceTable(services).write(a.stdout, a.tableWidth(), a.colors())
-		},
-	}
+	list := lists(a, &cobra.Command{
+		Use: "list", Short: "List the services", Example: "  ten service list",
+	}, "services", (*client.Client).Services, "no services; declare one in tenement.toml or with 'ten service apply'", serviceTable)
 	get := &cobra.Command{
 		Use: "get NAME", Short: "Print a service as JSON, as 'apply' takes it", Args: between(1, 1),
-		Long: "Prints a service as JSON, as 'apply' takes it. The values of secret variables are not in it;\n" +
-			"'apply' keeps those that it is not given.",
+		Long: `Prints a service as JSON, in the form that 'apply' takes. The values of secret
+variables are left out, and 'apply' keeps them.`,
 		Example:           "  ten service get notes",
-		ValidArgsFunction: a.completeService,
+		ValidArgsFunction: complete(1, a.serviceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var s *api.Service
-			err := a.call(cmd.Context(), "asking for the service", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				s, err = c.Service(ctx, args[0])
-				return err
-			})
+			s, err := fetchWith(cmd.Context(), a, "asking for the service", answerTime, (*client.Client).Service, args[0])
 			if err != nil {
 				return err
 			}
@@ -64,14 +43,12 @@ func (a *app) serviceApplyCommand() *cobra.Command {
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "apply FILE", Short: "Create or change services from a JSON file",
-		Long: `Creates or changes the services in a file: one JSON object, or a list of them; - reads
-standard input. With a revision in it, as 'get' prints it, a service is only changed if
-nobody else has changed it since.
+		Long: `Creates or changes the services in a file. The file holds one JSON object or a
+list of them; - reads standard input. A service with a revision, as 'get' prints
+it, is changed only if that revision is still current.
 
-Another program, environment or limit reaches one instance first, then a tenth of them at a
-time. Returns when all that are awake run it, and with 8 as soon as one does not work: that
-one gets the former revision back, and the others keep it. To apply the same again tries
-again; to apply the former service goes back.`,
+A new program, environment or limit is rolled out as with 'ten deploy'. The
+command waits for the outcome, and exits with 8 if the new revision fails.`,
 		Example: "  ten service get notes > notes.json\n  ten service apply notes.json",
 		Args:    between(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -79,34 +56,28 @@ again; to apply the former service goes back.`,
 			if err != nil {
 				return refused(cmd, err)
 			}
-			var rolling []string
+			var rolling []*api.Service
 			for _, s := range services {
 				var ifMatch *uint64
 				if s.Revision > 0 {
 					ifMatch = &s.Revision
 				}
-				var out *api.Service
-				err := a.call(cmd.Context(), "applying "+s.Name, answerTime, func(ctx context.Context, c *client.Client) (err error) {
-					out, err = c.PutService(ctx, s, ifMatch)
-					return err
+				out, err := fetch(cmd.Context(), a, "applying "+s.Name, answerTime, func(c *client.Client, ctx context.Context) (*api.Service, error) {
+					return c.PutService(ctx, s, ifMatch)
 				})
-				switch {
-				case err != nil:
-					return err
-				case a.json:
-					err = a.printJSON(out)
-				default:
-					err = a.printf("%s has revision %d\n", cleanText(out.Name), out.Revision)
-				}
 				if err != nil {
 					return err
 				}
+				if err := a.printResult(out, "%s has revision %d", out.Name, out.Revision); err != nil {
+					return err
+				}
 				if out.Rollout != nil && !noWait {
-					rolling = append(rolling, out.Name)
+					rolling = append(rolling, out)
 				}
 			}
-			for _, name := range rolling {
-				err = errors.Join(err, a.awaitRollout(cmd.Context(), name))
+			for _, s := range rolling {
+				_, failure := a.awaitRollout(cmd.Context(), s, patience{})
+				err = errors.Join(err, failure)
 			}
 			return err
 		},
@@ -119,10 +90,13 @@ func (a *app) serviceDeleteCommand() *cobra.Command {
 	var revision uint64
 	cmd := &cobra.Command{
 		Use: "delete NAME", Short: "Remove a service and stop and remove its instances", Args: between(1, 1),
-		Long: "Removes a service that was made by 'apply' or the API, and stops and removes its instances.\n" +
-			dataStay + "\nWhat tenement.toml declares is removed by taking it out of there.",
+		Long: `Removes a service that 'apply' or the API made, and stops and removes its
+instances. To remove a service of tenement.toml, take it out of the file and run
+'ten reload'.
+
+` + dataStay,
 		Example:           "  ten service delete notes",
-		ValidArgsFunction: a.completeService,
+		ValidArgsFunction: complete(1, a.serviceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ifMatch *uint64
 			if revision > 0 {
@@ -133,11 +107,11 @@ func (a *app) serviceDeleteCommand() *cobra.Command {
 				staying = storing(ctx, c, args[0], func(*api.Instance) bool { return true })
 				return c.DeleteService(ctx, args[0], ifMatch)
 			})
-			if err != nil || a.json {
+			if err != nil {
 				return err
 			}
 			a.noteStaying(staying, "ten storage gc "+args[0])
-			return a.printf("%s is removed\n", cleanText(args[0]))
+			return a.printResult(nil, "%s is removed", args[0])
 		},
 	}
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "only if this is its current `revision`")
@@ -147,7 +121,7 @@ func (a *app) serviceDeleteCommand() *cobra.Command {
 // maxServices bounds what apply reads.
 const maxServices = 64 << 20
 
-// readServices reads one service or a list of them. Fields that no service has are refused.
+// readServices reads one service or a list of them. An unknown field is an error.
 func (a *app) readServices(path string) ([]*api.Service, error) {
 	in := a.stdin
 	if path != "-" {
@@ -171,7 +145,7 @@ func (a *app) readServices(path string) ([]*api.Service, error) {
 	var services []*api.Service
 	if err := dec.Decode(&services); err != nil {
 		if strings.HasSuffix(path, ".toml") {
-			err = errors.New("want JSON; 'ten upgrade' has the server read its tenement.toml again")
+			err = errors.New("want JSON; 'ten reload' has the server read its tenement.toml again")
 		}
 		return nil, fmt.Errorf("read services from %s: %w", path, err)
 	}
@@ -186,7 +160,7 @@ func (a *app) readServices(path string) ([]*api.Service, error) {
 	return services, nil
 }
 
-// shellWord writes a word as a shell, and tenement.toml's command, would take it.
+// shellWord quotes a word for a shell, and for the command in tenement.toml.
 func shellWord(s string) string {
 	if s != "" && !strings.ContainsAny(s, " \t\n'\"\\$`|&;<>()*?[]#~!") {
 		return s

@@ -14,27 +14,30 @@ import (
 	"testing"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 func TestServePassesItsFlags(t *testing.T) {
 	w := newWorld(t)
-	var got serveOptions
-	w.hooks.Serve = func(_ context.Context, o serveOptions, _ func(serving)) error { got = o; return nil }
-	if _, stderr, code := w.run(t.Context(), "serve"); code != 0 || !reflect.DeepEqual(got, serveOptions{Version: version}) {
+	var got config.Options
+	w.hooks.Serve = func(_ context.Context, o config.Options, _ func(*config.Config)) error { got = o; return nil }
+	if _, stderr, code := w.run(t.Context(), "serve"); code != 0 || !reflect.DeepEqual(got, surroundings("")) {
 		t.Fatalf("exit %d, %+v: %s", code, got, stderr)
 	}
 	_, stderr, code := w.run(t.Context(), "serve", "--port", "0", "--domain", "d", "--bind", "::1", "--tls", "--email", "e", "--staging",
 		"--config", "c.toml", "--data-dir", "x", "--join", "a:1,b", "--join", "c", "--secret-file", "s", "--token-file", "t",
-		"--bootstrap-expect", "3", "--node-name", "n", "--peer-port", "0", "--gossip-port", "2", "--advertise", "h")
-	want := serveOptions{
-		Config: "c.toml", DataDir: "x", Domain: "d", Bind: "::1", Port: number(0), TLS: true, Email: "e", Staging: true, Version: version,
+		"--bootstrap-expect", "3", "--node-name", "n", "--peer-port", "0", "--gossip-port", "2", "--advertise", "h", "--vote=false", "--tls-port", "3", "--tls-name", "a,b")
+	want := surroundings("c.toml")
+	want.Flags = config.Flags{
+		DataDir: "x", Domain: "d", Bind: "::1", Port: number(0), TLS: true, Email: "e", Staging: true,
+		TLSPort: number(3), TLSNames: []string{"a", "b"}, Vote: number(false),
 		Join: []string{"a:1", "b", "c"}, SecretFile: "s", TokenFile: "t", BootstrapExpect: number(3), NodeName: "n",
 		PeerPort: number(0), GossipPort: number(2), Advertise: "h",
 	}
 	if code != 0 || !reflect.DeepEqual(got, want) {
 		t.Errorf("exit %d, got %+v, want %+v: %s", code, got, want, stderr)
 	}
-	w.hooks.Serve = func(context.Context, serveOptions, func(serving)) error {
+	w.hooks.Serve = func(context.Context, config.Options, func(*config.Config)) error {
 		return api.FieldErrors{{Field: "tenement.toml:3: service.a.health", Got: "x", Want: "a path"}}
 	}
 	if _, stderr, code := w.run(t.Context(), "serve"); code != exitUsage || !strings.Contains(stderr, `tenement.toml:3: service.a.health: got "x", want a path`) {
@@ -45,10 +48,13 @@ func TestServePassesItsFlags(t *testing.T) {
 func TestWithoutHooks(t *testing.T) {
 	w := newWorld(t)
 	w.hooks = hooks{}
-	for _, args := range [][]string{{"serve"}, {"config"}, {"init"}} {
-		if _, stderr, code := w.run(t.Context(), args...); code != exitError || !strings.Contains(stderr, "needs Linux") {
-			t.Errorf("%v: exit %d: %s", args, code, stderr)
+	for _, command := range []string{"serve", "config", "install", "uninstall"} {
+		if _, stderr, code := w.run(t.Context(), command); code != exitError || !strings.Contains(stderr, "needs Linux") {
+			t.Errorf("%s: exit %d: %s", command, code, stderr)
 		}
+	}
+	if _, stderr, code := w.run(t.Context(), "init", "--config", filepath.Join(w.dir, "tenement.toml")); code != 0 {
+		t.Errorf("init: exit %d: %s", code, stderr)
 	}
 }
 
@@ -59,7 +65,7 @@ func TestInitKeepsWhatIsThere(t *testing.T) {
 		t.Fatalf("exit %d: %s", code, stderr)
 	}
 	before, err := os.ReadFile(path)
-	if err != nil || string(before) != "[service.notes]\ncommand = \"x\"\n" {
+	if err != nil || !strings.Contains(string(before), "\n[service.notes]\ncommand = \"x\"\n") {
 		t.Fatalf("wrote %q, %v", before, err)
 	}
 	if _, _, code := w.run(t.Context(), "init", "--config", path, "--name", "other"); code != exitError {
@@ -139,25 +145,27 @@ func TestGuide(t *testing.T) {
 	notes := &api.Service{Name: "notes", SpawnOnRequest: true}
 	chat := &api.Service{Name: "chat", SpawnOnRequest: true}
 	made := &api.Service{Name: "made"}
-	for name, s := range map[string]serving{
+	for name, c := range map[string]config.Config{
 		"nothing": {},
 		"one":     {File: "/srv/tenement.toml", Services: []*api.Service{notes}, Instances: []api.Ref{{Service: "notes", ID: "alice"}}},
 		"routes": {
-			File: "/srv/tenement.toml", Domain: "example.com", Port: 80, Program: "bin/ten", DataDir: "/srv/my data",
+			File: "/srv/tenement.toml", Domain: "example.com", Port: 80, DataDir: "/srv/my data",
 			Services:  []*api.Service{chat, made, notes},
 			Instances: []api.Ref{{Service: "notes", ID: "alice"}, {Service: "notes", ID: "bob"}},
-			Routes:    map[string]string{"example.com": "notes", "www.example.com": "notes", "example.com/talk/": "chat"},
+			Routing:   config.Routing{Default: "notes", Subdomain: map[string]string{"www": "notes"}, Path: map[string]string{"talk": "chat"}},
 		},
-		"address": {Host: "127.0.0.2", Services: []*api.Service{notes}, Instances: []api.Ref{{Service: "notes", ID: "alice"}}},
+		"address": {Bind: "127.0.0.2", Services: []*api.Service{notes}, Instances: []api.Ref{{Service: "notes", ID: "alice"}}},
 		"many":    {Services: []*api.Service{notes}, Instances: slices.Repeat([]api.Ref{{Service: "notes", ID: "n"}}, 100)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
 			var out bytes.Buffer
-			s.Domain, s.Program = cmp.Or(s.Domain, "localhost"), cmp.Or(s.Program, "ten")
-			s.Port, s.DataDir = cmp.Or(s.Port, 8080), cmp.Or(s.DataDir, w.dir)
-			s.Near = s.DataDir
-			w.app(&out, &out).guide(s)
+			c.Domain, c.Port, c.DataDir = cmp.Or(c.Domain, "localhost"), cmp.Or(c.Port, 8080), cmp.Or(c.DataDir, w.dir)
+			program := "ten"
+			if name == "routes" {
+				program = "bin/ten"
+			}
+			w.app(&out, &out).guide(&c, program)
 			golden(t, filepath.Join("guide", name+".txt"), w.steady(out.String()))
 		})
 	}

@@ -13,8 +13,8 @@ type signalError struct{ sig os.Signal }
 
 func (e *signalError) Error() string { return "stopped by signal: " + e.sig.String() }
 
-// signalContext returns a context that the first SIGINT or SIGTERM ends. A second one
-// ends the process, as if nobody listened.
+// signalContext returns a context that the first SIGINT or SIGTERM ends. A second one ends the
+// process.
 func signalContext(parent context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	ch := make(chan os.Signal, 1)
@@ -36,7 +36,7 @@ func signalContext(parent context.Context) (context.Context, func()) {
 	}
 }
 
-// signalOf returns the signal that ended ctx, nil if it was none.
+// signalOf returns the signal that ended ctx; nil if none did.
 func signalOf(ctx context.Context) os.Signal {
 	if e, ok := errors.AsType[*signalError](context.Cause(ctx)); ok {
 		return e.sig

@@ -18,9 +18,9 @@ import (
 func (a *app) snapshotSaveCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "save FILE", Short: "Save the cluster's whole state to a file", Args: between(1, 1),
-		Long: `Saves everything that the cluster has been told to a file: services, instances, fleets,
-tokens, nodes. What instances store on disk is not in it. - writes to standard output.
-The file holds the environment of services: keep it as safe as a secret.`,
+		Long: `Saves the cluster's services, instances, fleets, tokens and nodes to a file; -
+writes to standard output. Bundles and the data of instances are not included.
+The file holds all secret variables unencrypted, so keep it secret.`,
 		Example: "  ten cluster snapshot save backup.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var size int64
@@ -28,21 +28,15 @@ The file holds the environment of services: keep it as safe as a secret.`,
 				size, err = a.saveTo(args[0], func(w io.Writer) (int64, error) { return c.SaveSnapshot(ctx, w) })
 				return err
 			})
-			switch {
-			case err != nil:
+			if err != nil || args[0] == "-" {
 				return err
-			case args[0] == "-":
-				return nil
-			case a.json:
-				return a.printJSON(map[string]any{"file": args[0], "bytes": size})
-			default:
-				return a.printf("wrote %s, %s\n", cleanText(args[0]), api.Size(size))
 			}
+			return a.printResult(map[string]any{"file": args[0], "bytes": size}, "wrote %s, %s", args[0], api.Size(size))
 		},
 	}
 }
 
-// saveTo writes a file that only its owner may read, whole or not at all.
+// saveTo writes a file whole or not at all, for its owner alone to read; "-" is stdout.
 func (a *app) saveTo(path string, write func(io.Writer) (int64, error)) (n int64, err error) {
 	if path == "-" {
 		return write(a.stdout)
@@ -61,9 +55,9 @@ func (a *app) snapshotRestoreCommand() *cobra.Command {
 	var yes, force bool
 	cmd := &cobra.Command{
 		Use: "restore FILE", Short: "Replace the cluster's whole state by a saved one", Args: between(1, 1),
-		Long: `Replaces everything that the cluster knows by what a snapshot holds: what was declared
-or changed since is gone, and its instances are stopped. The members of the cluster stay
-what they are.`,
+		Long: `Replaces the cluster's state by a snapshot. Later changes are lost, and
+instances that were made later are stopped. The cluster keeps its present
+members.`,
 		Example: "  ten cluster snapshot restore backup.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := os.Open(args[0])
@@ -75,7 +69,7 @@ what they are.`,
 			if err != nil {
 				return fmt.Errorf("read snapshot: %w", err)
 			}
-			if !fi.Mode().IsRegular() { // its size is what is sent
+			if !fi.Mode().IsRegular() { // the request needs its size
 				return refused(cmd, fmt.Errorf("read snapshot: got %s, want a file, not a directory or a pipe", args[0]))
 			}
 			if err := a.confirm(cmd, "replace the whole state of the cluster by "+args[0]+"?", yes); err != nil {
@@ -84,21 +78,21 @@ what they are.`,
 			err = a.call(cmd.Context(), "restoring "+args[0], waitTime, func(ctx context.Context, c *client.Client) error {
 				return c.RestoreSnapshot(ctx, f, fi.Size(), force)
 			})
-			if err != nil || a.json {
+			if err != nil {
 				return err
 			}
-			return a.printf("the state is that of %s\n", cleanText(args[0]))
+			return a.printResult(nil, "the state is that of %s", args[0])
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&force, "force", false, "although it is of another cluster")
+	cmd.Flags().BoolVar(&force, "force", false, "accept a snapshot of another cluster")
 	return cmd
 }
 
 func (a *app) snapshotInspectCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "inspect FILE", Short: "Tell what a snapshot holds, and whether it is whole", Args: between(1, 1),
-		Long:    "Reads a snapshot, all of it, and tells what is in it. Needs no server.",
+		Use: "inspect FILE", Short: "Check a snapshot and show its contents", Args: between(1, 1),
+		Long:    `Checks a whole snapshot and shows its contents. The command needs no server.`,
 		Example: "  ten cluster snapshot inspect backup.snapshot",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if a.hooks.InspectSnapshot == nil {
@@ -126,7 +120,7 @@ func (a *app) printSnapshot(s *snapshotInfo) error {
 	if !s.CreatedAt.IsZero() {
 		at = s.CreatedAt.In(a.zone).Format(time.DateTime)
 	}
-	for _, l := range [][2]string{
+	return a.printPairs(10, [][2]string{
 		{"cluster", s.ClusterID},
 		{"saved", at},
 		{"by", s.Node},
@@ -137,13 +131,5 @@ func (a *app) printSnapshot(s *snapshotInfo) error {
 		{"fleets", strconv.Itoa(s.Fleets)},
 		{"nodes", strconv.Itoa(s.Nodes)},
 		{"tokens", strconv.Itoa(s.Tokens)},
-	} {
-		if l[1] == "" {
-			continue
-		}
-		if err := a.printf("%-10s %s\n", l[0], cleanText(l[1])); err != nil {
-			return err
-		}
-	}
-	return nil
+	})
 }

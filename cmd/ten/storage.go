@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -16,47 +15,28 @@ import (
 
 func (a *app) storageCommand() *cobra.Command {
 	return group(&cobra.Command{
-		Use: "storage", Short: "What instances keep on disk",
-		Long: `Each instance has a data directory on its node, which storage_quota_mb bounds. What is
-in it belongs to the instance's name: it stays when the instance is removed, and a new one
-of that name goes on with it. 'ten storage gc' and 'ten rm --data' remove it.`,
-	}, a.storageListCommand(), a.storageGCCommand(), a.storageAdoptCommand())
+		Use: "storage", Short: "List, remove and recover the data of instances",
+		Long: `Each instance has a data directory on its node, limited by storage_quota_mb. The
+data stay when the instance is removed, and a new instance of the same name gets
+them. 'ten storage gc' and 'ten rm --data' remove them.`,
+	}, a.storageListCommand(), a.storageGCCommand(), a.storageAdoptCommand(), a.storageDiffCommand())
 }
 
 func (a *app) storageListCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [SERVICE]", Aliases: []string{"list"}, Short: "List what instances use of their quotas", Args: between(0, 1),
-		Long: `Lists what every instance has in its data directory. ENFORCED says how writes beyond the
-quota are made to fail: by a project quota of the file system, or by an image that the
-data are in; soft means that it is only measured.`,
+		Long: `Lists the size of each instance's data directory. ENFORCED names what refuses
+writes beyond the quota: a project quota of the file system, or a disk image. A
+soft quota is only measured.`,
 		Example:           "  ten storage ls\n  ten storage ls notes",
-		ValidArgsFunction: a.completeService,
+		ValidArgsFunction: complete(1, a.serviceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var all []*api.Storage
-			err := a.call(cmd.Context(), "measuring storage", waitTime, func(ctx context.Context, c *client.Client) (err error) {
-				all, err = c.Storages(ctx)
-				return err
-			})
+			all, err := fetch(cmd.Context(), a, "measuring storage", waitTime, (*client.Client).Storages)
 			if err != nil {
 				return err
 			}
-			if len(args) == 1 {
-				var some []*api.Storage
-				for _, s := range all {
-					if s.Service == args[0] {
-						some = append(some, s)
-					}
-				}
-				all = some
-			}
-			switch {
-			case a.json:
-				return printList(a, all)
-			case len(all) == 0:
-				a.note("no instances")
-				return nil
-			}
-			return storageTable(all).write(a.stdout, a.tableWidth(), a.colors())
+			all = slices.DeleteFunc(all, func(s *api.Storage) bool { return len(args) > 0 && s.Service != args[0] })
+			return printRows(a, all, "no instances", storageTable)
 		},
 	}
 }
@@ -73,6 +53,7 @@ func storageTable(all []*api.Storage) *table {
 			return ""
 		}},
 		{title: "ENFORCED", drop: 2, optional: true},
+		{title: "REPLICAS", optional: true},
 		{title: "PERSIST", drop: 1},
 		{title: "PATH", min: 12, drop: 3},
 	}}
@@ -89,12 +70,12 @@ func storageTable(all []*api.Storage) *table {
 			persist = "no"
 		}
 		name := api.Ref{Service: s.Service, ID: s.ID}.String()
-		t.rows = append(t.rows, []string{name, roughly(s.Used), quota, share, enforced, persist, s.Path})
+		t.rows = append(t.rows, []string{name, roughly(s.Used), quota, share, enforced, replicasCell(s), persist, s.Path})
 	}
 	return t
 }
 
-// roughly is a size for people.
+// roughly writes a size for people, in at most one decimal place.
 func roughly(n api.Size) string {
 	for _, u := range []struct {
 		name string
@@ -110,15 +91,17 @@ func roughly(n api.Size) string {
 func (a *app) storageGCCommand() *cobra.Command {
 	var yes, all, dry bool
 	cmd := &cobra.Command{
-		Use: "gc [SERVICE|SERVICE:ID]", Short: "Remove what belongs to no instance", Args: between(0, 1),
-		Long: `Shows what is on the nodes' disks and belongs to no instance there, and removes it when
-that is confirmed: data and snapshots of instances that were removed, copies that were
-replaced or never finished, images that nothing uses. A new instance of a name whose data
-were removed starts empty. What may be the only copy of an instance's data, because it had
-to go on without them when a node was lost, is shown and stays, unless --all is given;
-'ten storage adopt' takes it back. Nodes that can't be reached are left out.`,
+		Use: "gc [SERVICE|SERVICE:ID]", Short: "Remove data that belong to no instance", Args: between(0, 1),
+		Long: `Lists the files on the nodes that belong to no instance, asks, and removes them.
+These are data and snapshots of removed instances, replaced or unfinished
+copies, and unused images. A new instance of such a name then starts empty.
+Unreachable nodes are left out.
+
+A node that was lost may hold the only copy of an instance's earlier data. That
+copy is listed, and only --all removes it. 'ten storage adopt' gives it back to
+the instance.`,
 		Example:           "  ten storage gc --dry-run\n  ten storage gc notes --yes",
-		ValidArgsFunction: a.completeInstances(true),
+		ValidArgsFunction: complete(1, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			found, names, err := a.leftovers(cmd.Context())
 			if err != nil {
@@ -134,7 +117,7 @@ to go on without them when a node was lost, is shown and stays, unless --all is 
 				return a.printf("nothing to remove\n")
 			}
 			if !a.json {
-				if err := leftoverTable(found, names).write(a.stdout, a.tableWidth(), a.colors()); err != nil {
+				if err := a.printTable(leftoverTable(found, names)); err != nil {
 					return err
 				}
 			}
@@ -154,11 +137,11 @@ to go on without them when a node was lost, is shown and stays, unless --all is 
 	}
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show it")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	cmd.Flags().BoolVar(&all, "all", false, "also what may be the only copy of an instance's data")
+	cmd.Flags().BoolVar(&all, "all", false, "also remove data that may be the only copy")
 	return cmd
 }
 
-// removeLeftovers asks whether what was found is to go, and removes it.
+// removeLeftovers removes leftovers once the user has confirmed.
 func (a *app) removeLeftovers(cmd *cobra.Command, found []*api.Leftover, what string, yes bool) error {
 	req := api.StorageGC{Leftovers: make([]api.Leftover, len(found))}
 	for i, l := range found {
@@ -167,11 +150,7 @@ func (a *app) removeLeftovers(cmd *cobra.Command, found []*api.Leftover, what st
 	if err := a.confirm(cmd, fmt.Sprintf("remove %s for good, %s?", what, roughly(sizeOf(found))), yes); err != nil {
 		return err
 	}
-	var removed []*api.Leftover
-	err := a.call(cmd.Context(), "removing", waitTime, func(ctx context.Context, c *client.Client) (err error) {
-		removed, err = c.RemoveLeftovers(ctx, req)
-		return err
-	})
+	removed, err := fetchWith(cmd.Context(), a, "removing", waitTime, (*client.Client).RemoveLeftovers, req)
 	if err != nil {
 		return err
 	}

@@ -182,7 +182,7 @@ func TestProgress(t *testing.T) {
 	err := a.wait("waiting for notes:alice\x1b[2J", func() error {
 		ticks <- noon // too early to draw
 		ticks <- noon.Add(3 * time.Second)
-		a.waiting.Load().say("no connection; trying again in 1s")
+		a.remark("no connection; trying again in 1s")
 		ticks <- noon.Add(4 * time.Second)
 		return io.EOF
 	})

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// column is one column of a table and how it gives way when space is short.
+// column is one column of a table. It says how the column gives way when space is short.
 type column struct {
 	title string
 	right bool // numbers
 	// min is how narrow the column may be cut; 0 means never.
 	min int
-	// drop says how early the column is left out: the highest first, 0 never.
+	// drop orders the columns that the table leaves out: the highest first, 0 never.
 	drop int
-	// optional columns are left out when all their cells are empty.
+	// optional columns disappear when all their cells are empty.
 	optional bool
 	color    func(cell string) string // the cell's colour, see style
 }
@@ -28,8 +28,8 @@ type table struct {
 
 const gap = "  "
 
-// write prints the table in at most width cells a line (0: any), so that no line wraps:
-// columns are cut first, as far as they allow, then left out, then cut below what they allow.
+// write prints the table in at most width cells a line (0: any), so that no line wraps. It first cuts
+// columns down to their least width, then leaves columns out, then cuts further.
 func (t *table) write(w io.Writer, width int, colors bool) error {
 	for _, row := range t.rows {
 		for i := range row {
@@ -62,8 +62,7 @@ func (t *table) write(w io.Writer, width int, colors bool) error {
 	return nil
 }
 
-// choose returns the columns to show: not those without content, and of the others as
-// many as fit when each is as narrow as it may be.
+// choose returns the columns to show: of those with content as many as fit at their least width.
 func (t *table) choose(width int) []int {
 	var show []int
 	for i, c := range t.columns {
@@ -134,7 +133,7 @@ func shrink(widths []int, width int, floor func(at int) int) {
 }
 
 func (t *table) line(b *strings.Builder, show, widths []int, row []string, colors bool, color func(i int, cell string) string) {
-	blanks := 0 // owed, so that no line ends in blanks
+	blanks := 0 // written before the next cell, so that no line ends in blanks
 	for at, i := range show {
 		cell := fit(row[i], widths[at])
 		pad := widths[at] - cells(cell)
@@ -162,7 +161,7 @@ const (
 	styleCyan   = "36"
 )
 
-// paint wraps text in a style; "" is none.
+// paint wraps text in the sequences of a style; "" is no style.
 func paint(text, style string, colors bool) string {
 	if !colors || style == "" {
 		return text

@@ -9,10 +9,10 @@ import (
 	"unicode/utf8"
 )
 
-// What tenants print, and names that come from a server, must not steer the terminal
-// that shows them: control characters, and those that reorder or hide text, are escaped.
+// The output of tenants, and names from a server, must not steer the terminal that shows them. Control
+// characters are escaped, and so are characters that reorder or hide text.
 
-// hostile reports whether a rune may change more of a terminal than the cell it stands in.
+// hostile reports whether a rune may change more of a terminal than its own cell.
 func hostile(r rune) bool {
 	switch {
 	case r < ' ' || 0x7f <= r && r <= 0x9f: // C0, DEL, C1 (U+009B starts a sequence too)
@@ -26,11 +26,10 @@ func hostile(r rune) bool {
 	}
 }
 
-// cleanText returns s with hostile runes and bytes that are no UTF-8 escaped as Go would
-// (\x1b, \u202e).
+// cleanText escapes hostile runes, and bytes that are no UTF-8, as Go does (\x1b, \u202e).
 func cleanText(s string) string { return escape(s, false) }
 
-// cleanLine is cleanText for a line of output, which may hold tabs.
+// cleanLine is cleanText for a line of output. It leaves tabs.
 func cleanLine(s string) string { return escape(s, true) }
 
 func escape(s string, tabs bool) string {
@@ -65,9 +64,8 @@ func escape(s string, tabs bool) string {
 	return b.String()
 }
 
-// cleanJSON escapes, the JSON way, what encoding/json leaves in strings and a terminal
-// may act on. The document stays the same. b is indented or compact JSON, where
-// characters beyond ASCII stand in strings only.
+// cleanJSON escapes, as JSON does, the hostile runes that encoding/json leaves in strings. The
+// document means the same. All characters beyond ASCII are in strings.
 func cleanJSON(b []byte) []byte {
 	bad := func(r rune) bool { return r >= 0x7f && hostile(r) }
 	if !bytes.ContainsFunc(b, bad) {
@@ -84,7 +82,7 @@ func cleanJSON(b []byte) []byte {
 	return out.Bytes()
 }
 
-// cells returns how many columns of a terminal s takes.
+// cells returns the width of s on a terminal.
 func cells(s string) int {
 	n := 0
 	for _, r := range s {
@@ -148,7 +146,7 @@ func wrap(text string, width int, first, next string) string {
 	return b.String()
 }
 
-// ago tells a length of time as roughly as people want to know it: "12s", "5m", "3h", "20d".
+// ago writes a length of time roughly: "12s", "5m", "3h", "20d".
 func ago(d time.Duration) string {
 	switch {
 	case d < 0:

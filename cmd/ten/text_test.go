@@ -173,3 +173,11 @@ func TestLimitsMet(t *testing.T) {
 		}
 	}
 }
+
+func TestNameOfRelease(t *testing.T) {
+	for _, dir := range []string{"/srv/notes", "/srv/notes/current", "/srv/notes/releases/20260102"} {
+		if got := nameOfDirectory(dir); got != "notes" {
+			t.Errorf("%s is named %q", dir, got)
+		}
+	}
+}

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,9 +19,9 @@ import (
 	"github.com/tenement-fleet/tenement/internal/durable"
 )
 
-// pendingDir, in the data directory, holds the tokens that were made while no server ran:
-// one file a token, the token as JSON with the SHA-256 and without the secret. The next
-// `ten serve` takes them over and removes the files.
+// pendingDir, in the data directory, holds the tokens that were made while no server ran. Each file is
+// one token as JSON, with the SHA-256 and without the secret. The next `ten serve` imports the tokens
+// and removes the files.
 const pendingDir = ".ten/pending-tokens"
 
 func (a *app) tokenGenCommand() *cobra.Command {
@@ -27,28 +29,38 @@ func (a *app) tokenGenCommand() *cobra.Command {
 	var out string
 	cmd := &cobra.Command{
 		Use: "token-gen", Short: "Make a token for the API",
-		Long: `Makes a token and prints it, once, alone on a line indented by two spaces. An admin
-token may do everything; it is also saved as api_token in the data directory, where the
-other commands find it. With --tenant the token may read only the instances of that id,
-their health and logs. Works while the server on this machine runs, and before it first
-does. With --server the token is made there, and saved nowhere.`,
+		Long: `Makes a token and prints it once, alone on a line indented by two spaces. An
+admin token may do everything. It is also saved as api_token in the data
+directory, where the other commands find it. A --tenant token may read only the
+instances of that id, their health and their logs.
+
+The command works while the server on this machine runs, and before its first
+start. A server that --server or TENEMENT_SERVER names makes the token itself,
+and no file is saved. If that server is on localhost, and does not run or you
+have no token for it yet, the command uses the data directory.`,
 		Example: "  ten token-gen\n  ten token-gen --tenant alice --description 'alice, support' --expires 720h",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if req.Tenant != "" && !api.ValidName(req.Tenant) {
 				return refused(cmd, &api.FieldError{Field: "--tenant", Got: req.Tenant, Want: "an instance's id"})
 			}
-			t, pending, err := a.makeToken(cmd.Context(), req)
+			var path, pending string
+			var saveErr error
+			t, err := a.tokenOfNamedServer(cmd.Context(), req)
+			if errors.Is(err, errUseDirectory) {
+				if t, pending, err = a.makeToken(cmd.Context(), req); err == nil {
+					path, saveErr = a.saveToken(t)
+				}
+			}
 			if err != nil {
 				return err
 			}
-			path, saveErr := a.saveToken(t)
 			if out == "" {
 				err = a.printToken(t, path)
 			} else if err = a.keep(out, t.Secret); err == nil && a.json {
 				err = a.printJSON(&t.Token)
 			}
-			err = errors.Join(err, saveErr) // the secret is told whatever became of the file
+			err = errors.Join(err, saveErr) // the secret is printed even if the file could not be written
 			if pending != "" {
 				a.note("No server runs on %s: the token holds once one is started there.", cleanText(pending))
 			}
@@ -62,16 +74,34 @@ does. With --server the token is made there, and saved nowhere.`,
 	return cmd
 }
 
-// makeToken asks the server to make a token, or makes it here for the server to find. It
-// returns the data directory in which it then waits for one, else "".
-func (a *app) makeToken(ctx context.Context, req api.TokenRequest) (t *api.CreatedToken, pending string, err error) {
-	if len(a.serverNames()) > 0 {
-		err = a.call(ctx, "making a token", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-			t, err = c.CreateToken(ctx, req)
-			return err
-		})
-		return t, "", err
+var errUseDirectory = errors.New("the data directory has to give the token")
+
+// tokenOfNamedServer asks the server of --server for a token. It returns errUseDirectory if no server
+// is named. It also does so for a server on this machine that can't give the first token: scripts set
+// TENEMENT_SERVER before they have a server or a token.
+func (a *app) tokenOfNamedServer(ctx context.Context, req api.TokenRequest) (*api.CreatedToken, error) {
+	names := a.serverNames()
+	if len(names) == 0 {
+		return nil, errUseDirectory
 	}
+	t, err := fetchWith(ctx, a, "making a token", answerTime, (*client.Client).CreateToken, req)
+	socket, exists := a.socket()
+	foreign := func(name string) bool {
+		return !isLocal(name) || strings.HasPrefix(name, "unix:") && name != socketURL(socket)
+	}
+	if a.hooks.DataDir == nil || slices.ContainsFunc(names, foreign) {
+		return t, err
+	}
+	un, down := errors.AsType[*client.UnreachableError](err)
+	if down && isRefused(un) || exists && a.tokenText() == "" && api.CodeOf(err) == api.CodeUnauthenticated {
+		return nil, errUseDirectory
+	}
+	return t, err
+}
+
+// makeToken asks the local socket for a token. Without a server it leaves a token in the data
+// directory for the next one, and returns that directory.
+func (a *app) makeToken(ctx context.Context, req api.TokenRequest) (t *api.CreatedToken, pending string, err error) {
 	path, ok := a.socket()
 	if !ok {
 		return a.pendingToken(req)
@@ -83,12 +113,12 @@ func (a *app) makeToken(ctx context.Context, req api.TokenRequest) (t *api.Creat
 	defer c.Close()
 	t, err = c.CreateToken(ctx, req)
 	if un, ok := errors.AsType[*client.UnreachableError](err); ok && isRefused(un) {
-		return a.pendingToken(req) // the socket of a server that is gone
+		return a.pendingToken(req) // the server of this socket is gone
 	}
 	return t, "", err
 }
 
-// pendingToken makes a token and leaves it where the next `ten serve` takes it over.
+// pendingToken makes a token that the next `ten serve` imports.
 func (a *app) pendingToken(req api.TokenRequest) (made *api.CreatedToken, dir string, err error) {
 	secret, id, hash, err := api.NewSecret(rand.Reader)
 	if err != nil {
@@ -126,10 +156,10 @@ func (a *app) pendingToken(req api.TokenRequest) (made *api.CreatedToken, dir st
 	return &api.CreatedToken{Token: *t.Redacted(), Secret: secret}, dir, nil
 }
 
-// saveToken keeps an admin token of this machine's server where the client commands look
-// for it. It returns the path, "" when there is nothing to save.
+// saveToken writes an admin token of this machine's server to the file in which the commands look for
+// one. It returns the path; "" when there is nothing to save.
 func (a *app) saveToken(t *api.CreatedToken) (string, error) {
-	if t.Role != api.RoleAdmin || len(a.serverNames()) > 0 {
+	if t.Role != api.RoleAdmin {
 		return "", nil
 	}
 	dir, err := a.dataDirectory()
@@ -161,39 +191,23 @@ func (a *app) printToken(t *api.CreatedToken, path string) error {
 }
 
 func (a *app) tokenCommand() *cobra.Command {
-	list := &cobra.Command{
-		Use: "list", Short: "List the tokens, without their secrets", Args: between(0, 0),
-		Example: "  ten token list",
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			var tokens []*api.Token
-			err := a.call(cmd.Context(), "listing tokens", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				tokens, err = c.Tokens(ctx)
-				return err
-			})
-			switch {
-			case err != nil:
-				return err
-			case a.json:
-				return printList(a, tokens)
-			}
-			return a.tokenTable(tokens).write(a.stdout, a.tableWidth(), a.colors())
-		},
-	}
+	list := lists(a, &cobra.Command{
+		Use: "list", Short: "List the tokens, without their secrets", Example: "  ten token list",
+	}, "tokens", (*client.Client).Tokens, "", a.tokenTable)
 	revoke := &cobra.Command{
-		Use: "revoke ID", Short: "Make a token worthless, at once", Args: between(1, 1),
+		Use: "revoke ID", Short: "Revoke a token at once", Args: between(1, 1),
 		Example: "  ten token revoke 2eb1ca695d03",
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			ids := named(cmd.Context(), a, (*client.Client).Tokens, func(t *api.Token) string { return t.ID })
-			return matching(ids, args, prefix), noFiles
-		},
+		ValidArgsFunction: complete(1, func(ctx context.Context) []string {
+			return named(ctx, a, (*client.Client).Tokens, func(t *api.Token) string { return t.ID })
+		}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			err := a.call(cmd.Context(), "revoking", answerTime, func(ctx context.Context, c *client.Client) error {
 				return c.DeleteToken(ctx, args[0])
 			})
-			if err != nil || a.json {
+			if err != nil {
 				return err
 			}
-			return a.printf("token %s is revoked\n", cleanText(args[0]))
+			return a.printResult(nil, "token %s is revoked", args[0])
 		},
 	}
 	return group(&cobra.Command{Use: "token", Short: "List and revoke tokens"}, list, revoke)

@@ -2,10 +2,8 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"flag"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -19,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/install"
 )
 
@@ -45,30 +44,13 @@ func newWorld(t *testing.T) *world {
 	w.url = w.server.start(t)
 	w.env["TENEMENT_SERVER"], w.env["TENEMENT_TOKEN"], w.env["TENEMENT_DATA_DIR"] = w.url, goodToken, w.dir
 	w.hooks = hooks{
-		Sample: func(name, command string, settings map[string]any) []byte {
-			var b bytes.Buffer
-			for _, key := range sortedKeys(settings) {
-				fmt.Fprintf(&b, "%s = %v\n", key, settings[key])
-			}
-			return []byte(b.String() + "[service." + name + "]\ncommand = " + strconv.Quote(command) + "\n")
+		Load: func(o config.Options) (*config.Config, error) {
+			o.Env, o.Root, o.Dir = nil, true, w.dir // whoever runs the tests, and wherever
+			return config.Load(o)
 		},
 		Capabilities: func(context.Context, string) []api.Capability {
 			return []api.Capability{needed(found("process isolation", "works"))}
 		},
-		Config: func(o serveOptions) ([]byte, any, error) {
-			port := 8080
-			if o.Port != nil {
-				port = *o.Port
-			}
-			return []byte("port = " + strconv.Itoa(port) + "\n"), map[string]int{"port": port}, nil
-		},
-	}
-	w.hooks.Check = func(o serveOptions) (*serving, error) {
-		s := serving{File: o.Config, DataDir: cmp.Or(o.DataDir, "/var/lib/tenement"), Domain: cmp.Or(o.Domain, "example.com"), Port: 8080, Open: true}
-		if o.Port != nil {
-			s.Port = *o.Port
-		}
-		return &s, nil
 	}
 	w.hooks.Machine = func(context.Context) install.Machine {
 		return install.Machine{Root: true, Systemd: true, Unit: "[Service]\nEnvironment=TENEMENT_CONFIG=" + w.dir + "/installed.toml\n"}
@@ -226,6 +208,9 @@ func (w *world) change(t *testing.T, what string) {
 		w.stdin = strings.ReplaceAll(rest, "\\n", "\n")
 	case "tty":
 		w.tty = rest == "on"
+	case "failed": // the sleeper
+		o := w.server.instances[3].Observed
+		o.State, o.Reason = api.StateFailed, "ended with exit code 1"
 	case "cluster":
 		w.server.grow(rest)
 	case "patient": // its streams leave other requests alone

@@ -11,8 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// usageTemplate is the help of a command below its text: cobra's, but for the global
-// flags, which it names in one line instead of repeating them everywhere.
+// usageTemplate is the help of a command below its text. It is cobra's, without the global flags.
 const usageTemplate = `Usage:
   {{if .Annotations.alone}}{{.CommandPath}} [COMMAND]{{else if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}{{if .HasExample}}
 
@@ -26,18 +25,13 @@ Commands:{{range $all}}{{if .IsAvailableCommand}}
   {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}{{end}}{{end}}{{end}}{{if .HasAvailableLocalFlags}}
 
 Flags:
-{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}{{end}}{{if .HasHelpSubCommands}}
+{{.LocalFlags.FlagUsagesWrapped 80 | trimTrailingWhitespaces}}{{end}}{{if .HasHelpSubCommands}}
 
 Further help:{{range .Commands}}{{if .IsAdditionalHelpTopicCommand}}
-  ten help {{rpad .Name .NamePadding}}  {{.Short}}{{end}}{{end}}{{end}}{{if .HasParent}}
-
-Global flags: --server --token --data-dir --json --no-color; see 'ten help'.{{else}}
-
-'ten COMMAND --help' tells more about a command.{{end}}
+  ten help {{rpad .Name .NamePadding}}  {{.Short}}{{end}}{{end}}{{end}}
 `
 
-// between makes a check of the number of arguments that names the command's usage;
-// most < 0 is any number.
+// between checks the number of arguments. Its error names the command's usage. Most < 0 is any number.
 func between(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -53,11 +47,11 @@ func between(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// usage is how a command is used, on one line.
+// usage returns the usage of a command in one line.
 func usage(cmd *cobra.Command) string { return strings.TrimSuffix(cmd.UseLine(), " [flags]") }
 
-// group makes a command that only has subcommands; an unknown one is an error that names
-// those that are near.
+// group makes cmd a command that only has subcommands. The error for an unknown one names similar
+// ones.
 func group(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(subs...)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
@@ -70,7 +64,7 @@ func group(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// alone is a group whose command does something by itself, too.
+// alone makes a group whose command also does something by itself.
 func alone(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	group(cmd, subs...)
@@ -83,7 +77,7 @@ func unknownCommand(parent *cobra.Command, name string) error {
 	return fmt.Errorf("unknown command %q for %q%s", name, parent.CommandPath(), didYouMean(parent, name))
 }
 
-// didYouMean names the subcommands whose names are near.
+// didYouMean names the subcommands with a similar name or meaning.
 func didYouMean(parent *cobra.Command, name string) string {
 	parent.SuggestionsMinimumDistance = 2
 	near := sameMeaning(parent, name)
@@ -99,12 +93,12 @@ func didYouMean(parent *cobra.Command, name string) string {
 	return "; did you mean " + strings.Join(near, " or ") + "?"
 }
 
-// otherWords are what other tools call what these commands do.
+// otherWords are the names that other tools have for these commands.
 var otherWords = map[string][]string{
-	"ps":      {"list", "ls", "status", "instances", "top"},
-	"health":  {"status", "check"},
-	"serve":   {"start", "run", "up", "daemon"},
-	"spawn":   {"start", "run", "create", "wake"},
+	"ps":      {"instances", "top"},
+	"health":  {"check"},
+	"serve":   {"up", "daemon"},
+	"spawn":   {"create", "wake"},
 	"stop":    {"kill", "down", "sleep"},
 	"rm":      {"remove", "delete", "destroy", "purge"},
 	"service": {"apply", "define"},
@@ -112,7 +106,7 @@ var otherWords = map[string][]string{
 	"config":  {"validate", "show"},
 }
 
-// sameMeaning names the subcommands that other tools call by this name.
+// sameMeaning returns the subcommands that other tools call by this name.
 func sameMeaning(parent *cobra.Command, name string) []string {
 	if parent.HasParent() {
 		return nil
@@ -126,7 +120,7 @@ func sameMeaning(parent *cobra.Command, name string) []string {
 	return out
 }
 
-// flagError puts what the flags' parser says into words for people.
+// flagError rewords an error of the flags' parser.
 func flagError(cmd *cobra.Command, err error) error {
 	if _, ok := errors.AsType[*strconv.NumError](err); ok {
 		text, _, _ := strings.Cut(err.Error(), ": strconv.")
@@ -152,10 +146,10 @@ func nearFlag(cmd *cobra.Command, name string) string {
 	return strings.ReplaceAll(didYouMean(flags, "--"+name), `"`, "")
 }
 
-// helpCommand is cobra's, but for a command that there is not, which is an error.
+// helpCommand is cobra's, but an unknown command is an error.
 func helpCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "help [COMMAND]", Short: "Tell about a command or a topic",
+		Use: "help [COMMAND]", Short: "Explain a command or a topic",
 		Example: "  ten help deploy\n  ten help exit-codes",
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, prefix string) ([]cobra.Completion, cobra.ShellCompDirective) {
 			var names []string
@@ -182,7 +176,7 @@ func helpCommand() *cobra.Command {
 	}
 }
 
-// refused is an error about an argument that only the command itself can check.
+// refused makes a usage error of what a command finds wrong with its arguments.
 func refused(cmd *cobra.Command, err error) error {
 	return &usageError{cmd: cmd.CommandPath(), err: err}
 }

@@ -13,4 +13,6 @@ import (
 // version is set by the linker.
 var version = "dev"
 
-func main() { os.Exit(provider.Main(build.Version(version), config.Parse)) }
+func main() {
+	os.Exit(provider.Serve(&provider.Provider{Version: build.Version(version), ParseFile: config.Parse, ParseSettings: config.ParseSettings}))
+}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,11 +39,11 @@ func TestUDPBlocked(t *testing.T) {
 			if o == p {
 				continue
 			}
-			m := await(t, p, o.cfg.NodeID, "alive over TCP only", func(m Member) bool {
-				return m.State == StateAlive && m.Has(ProblemTCPOnly)
+			m := await(t, p, o.cfg.NodeID, "alive over TCP only", func(m seen) bool {
+				return m.State == StateAlive && m.has(tcpOnly)
 			})
-			if m.Answered.IsZero() || m.RTT != 0 {
-				t.Errorf("answered %v, rtt %v", m.Answered, m.RTT)
+			if m.Probes.answered.IsZero() {
+				t.Errorf("no answer noted: %+v", m)
 			}
 		}
 	}
@@ -59,7 +60,7 @@ func TestUDPBlockedForLong(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		for _, p := range pools {
 			for _, m := range p.Members() {
-				if m.State != StateAlive || m.Since.After(start) || !m.Self && !m.Has(ProblemTCPOnly) {
+				if m.State != StateAlive || m.Since.After(start) || !m.Self && !strings.Contains(m.Reason, tcpOnly) {
 					t.Errorf("%s sees %+v", p.cfg.Meta.Name, m)
 				}
 			}
@@ -87,18 +88,18 @@ func TestClockSkew(t *testing.T) {
 func TestDuplicateName(t *testing.T) {
 	pools := openAll(t, testConfig(t, "a"), testConfig(t, "twin"), testConfig(t, "twin"))
 	a, b, c := pools[0], pools[1], pools[2]
-	await(t, a, b.cfg.NodeID, "flagged", has(ProblemDuplicateName))
-	m := await(t, a, c.cfg.NodeID, "flagged", has(ProblemDuplicateName))
-	if m.Problems[0].Detail != "also the name of "+b.cfg.NodeID {
-		t.Errorf("problems: %v", m.Problems)
+	await(t, a, b.cfg.NodeID, "flagged", has(duplicateName))
+	m := await(t, a, c.cfg.NodeID, "flagged", has(duplicateName))
+	if m.Reason != "also the name of "+b.cfg.NodeID {
+		t.Errorf("reason: %s", m.Reason)
 	}
-	if m, _ := a.Member(a.cfg.NodeID); len(m.Problems) > 0 {
-		t.Errorf("problems of a: %v", m.Problems)
+	if m := member(a, a.cfg.NodeID); m.Reason != "" {
+		t.Errorf("reason of a: %s", m.Reason)
 	}
 	if err := c.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	await(t, a, b.cfg.NodeID, "alone with its name", func(m Member) bool { return len(m.Problems) == 0 })
+	await(t, a, b.cfg.NodeID, "alone with its name", func(m seen) bool { return m.Reason == "" })
 }
 
 // Two running nodes have one id, as when a data directory is copied.
@@ -113,7 +114,7 @@ func TestDuplicateID(t *testing.T) {
 	clone := open(t, copied)
 	join(t, clone, a)
 
-	m := await(t, a, b.cfg.NodeID, "flagged", has(ProblemDuplicateID))
+	m := await(t, a, b.cfg.NodeID, "flagged", has(duplicateID))
 	if m.GossipAddr != b.Addr() || m.Name != "b" || m.State != StateAlive {
 		t.Errorf("the copy got in: %+v", m)
 	}
@@ -123,7 +124,7 @@ func TestDuplicateID(t *testing.T) {
 	if n := log.count("id is claimed at another address"); n != 1 {
 		t.Errorf("%d log lines, want one", n)
 	}
-	await(t, clone, copied.NodeID, "flagged at the copy itself", has(ProblemDuplicateID))
+	await(t, clone, copied.NodeID, "flagged at the copy itself", has(duplicateID))
 }
 
 // A lasting claim is an error: nobody moves for minutes.
@@ -137,7 +138,7 @@ func TestDuplicateIDGetsLoud(t *testing.T) {
 	p.stop()
 	p.wg.Wait()
 	for range 10 {
-		p.conflict(cfg.NodeID, p.Addr(), addr(9))
+		p.noteClaim(cfg.NodeID, p.Addr(), addr(9))
 		now = now.Add(p.claimTime() / 2)
 	}
 	if log.count("level=ERROR") != 0 {
@@ -145,14 +146,14 @@ func TestDuplicateIDGetsLoud(t *testing.T) {
 	}
 	p.pushPull = time.Minute
 	for range 4 {
-		p.conflict(cfg.NodeID, p.Addr(), addr(9))
+		p.noteClaim(cfg.NodeID, p.Addr(), addr(9))
 		now = now.Add(time.Minute)
 	}
 	if log.count("level=ERROR") != 1 {
 		t.Errorf("%d errors, want one", log.count("level=ERROR"))
 	}
 	now = now.Add(time.Hour)
-	if m, _ := p.Member(cfg.NodeID); m.Has(ProblemDuplicateID) {
+	if m := member(p, cfg.NodeID); m.has(duplicateID) {
 		t.Error("an old claim is still shown")
 	}
 }
@@ -169,8 +170,8 @@ func TestReusedAddress(t *testing.T) {
 	join(t, fresh, a)
 
 	await(t, a, cfg.NodeID, "alive", isState(StateAlive))
-	m := await(t, a, old.cfg.NodeID, "dead", func(m Member) bool {
-		return m.State == StateDead && m.Has(ProblemAddressTaken)
+	m := await(t, a, old.cfg.NodeID, "dead", func(m seen) bool {
+		return m.State == StateDead && m.has(addressTaken)
 	})
 	if m.Reason != "its address belongs to node "+cfg.NodeID+" now" {
 		t.Errorf("reason: %s", m.Reason)
@@ -181,8 +182,8 @@ func TestReusedAddress(t *testing.T) {
 	if got, ok := a.AddressOf(cfg.NodeID); !ok || got != cfg.Meta.PeerAddr {
 		t.Errorf("the new node is at %q %v", got, ok)
 	}
-	if m, _ := a.Member(cfg.NodeID); len(m.Problems) > 0 {
-		t.Errorf("problems of the new node: %v", m.Problems)
+	if m := member(a, cfg.NodeID); m.Reason != "" {
+		t.Errorf("reason of the new node: %s", m.Reason)
 	}
 }
 
@@ -276,7 +277,7 @@ func TestStrangeMembers(t *testing.T) {
 		t.Run("metadata "+name, func(t *testing.T) {
 			id := uuid.NewString()
 			attack(t, id, func(m *memberlist.Config) { m.Delegate = hostile{[]byte(meta)} })
-			m := await(t, a, id, "flagged", has(ProblemMetadata))
+			m := await(t, a, id, "flagged", has(badMetadata))
 			if m.Meta != (Meta{}) || m.State != StateAlive {
 				t.Errorf("member is %+v", m)
 			}
@@ -291,7 +292,7 @@ func TestStrangeMembers(t *testing.T) {
 		"versions": func(m *memberlist.Config) { m.DelegateProtocolMax = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			before, members := testutil.ToFloat64(refused), len(a.Members())
+			before, known := testutil.ToFloat64(refused), len(a.Members())
 			attack(t, uuid.NewString(), change)
 			deadline := time.After(patience)
 			tick := time.NewTicker(time.Millisecond)
@@ -306,8 +307,8 @@ func TestStrangeMembers(t *testing.T) {
 			if err := a.lookNow(); err != nil {
 				t.Fatal(err)
 			}
-			if n := len(a.Members()); n != members {
-				t.Errorf("%d members, want %d", n, members)
+			if n := len(a.Members()); n != known {
+				t.Errorf("%d members, want %d", n, known)
 			}
 		})
 	}
@@ -318,7 +319,7 @@ func TestAdmit(t *testing.T) {
 		Name: uuid.NewString(), Addr: net.IPv4(10, 0, 0, 1), Port: 7946, Meta: make([]byte, memberlist.MetaMaxSize),
 		PMin: 1, PMax: 5, PCur: 2, DMin: delegateVersionMin, DMax: delegateVersionMax, DCur: delegateVersion,
 	}
-	if err := admit(&good); err != nil {
+	if err := checkNode(&good); err != nil {
 		t.Error(err)
 	}
 	for name, change := range map[string]func(*memberlist.Node){
@@ -335,7 +336,7 @@ func TestAdmit(t *testing.T) {
 	} {
 		bad := good
 		change(&bad)
-		if admit(&bad) == nil {
+		if checkNode(&bad) == nil {
 			t.Errorf("%s: admitted", name)
 		}
 	}
@@ -351,7 +352,7 @@ func TestRejoinAtNewAddress(t *testing.T) {
 	again := open(t, cfg)
 	join(t, again, a) // a still believes in the old address and refuses the new one
 	for _, p := range []*Pool{a, c} {
-		await(t, p, cfg.NodeID, "alive at the new address", func(m Member) bool {
+		await(t, p, cfg.NodeID, "alive at the new address", func(m seen) bool {
 			return m.State == StateAlive && m.GossipAddr == again.Addr()
 		})
 		if got, _ := p.AddressOf(cfg.NodeID); got != cfg.Meta.PeerAddr {

@@ -40,16 +40,15 @@ type Config struct {
 	KeysChanged func() <-chan struct{}
 	// Meta is what the others shall know about this node.
 	Meta Meta
-	// Transport replaces sockets, Bind and Port; see [Network].
+	// Transport replaces sockets, Bind and Port.
 	Transport Transport
 
 	Logger     *slog.Logger
 	Now        func() time.Time
 	Registerer prometheus.Registerer
 
-	// tune lets tests shorten memberlist's intervals.
-	tune func(*memberlist.Config)
-	// keysSet, for tests, is sent to after each change of keys.
+	// For tests: tune shortens memberlist's intervals; keysSet is sent to after each change of keys.
+	tune    func(*memberlist.Config)
 	keysSet chan struct{}
 }
 

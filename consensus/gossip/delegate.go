@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// delegate is what memberlist calls. All its methods but NodeMeta run under memberlist's
-// lock: they note what they are told and return.
+// delegate is what memberlist calls. Most of its methods run under memberlist's lock: they
+// note what they are told and return.
 type delegate struct{ p *Pool }
 
 var (
@@ -55,20 +55,20 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 // NotifyUpdate implements memberlist.EventDelegate.
 func (d delegate) NotifyUpdate(*memberlist.Node) { d.p.look() }
 
-// NotifyAlive implements memberlist.AliveDelegate: it keeps out who can be no member,
-// although it has the key. memberlist checks little of this itself, and a single node
-// with impossible versions would end all joins.
+// NotifyAlive implements memberlist.AliveDelegate. It keeps out nodes that have the key but
+// can be no members. memberlist checks little of this itself, and a single node with
+// impossible versions would end all joins.
 func (d delegate) NotifyAlive(n *memberlist.Node) error {
-	err := admit(n)
+	err := checkNode(n)
 	if err != nil {
-		d.p.metrics.refuse(reasonIdentity)
+		d.p.metrics.countRefusal(reasonIdentity)
 		d.p.logs.once(reasonIdentity+err.Error(), time.Hour, slog.LevelWarn, "refused a gossip member",
 			"node", fmt.Sprintf("%.64q", n.Name), "addr", n.Address(), "error", err)
 	}
 	return err
 }
 
-func admit(n *memberlist.Node) error {
+func checkNode(n *memberlist.Node) error {
 	if !isUUID(n.Name) {
 		return errors.New("name is no UUID")
 	}
@@ -90,13 +90,13 @@ func admit(n *memberlist.Node) error {
 // NotifyConflict implements memberlist.ConflictDelegate.
 func (d delegate) NotifyConflict(existing, other *memberlist.Node) {
 	d.p.metrics.conflicts.Inc()
-	d.p.conflict(existing.Name, addrPort(existing.Addr, existing.Port), addrPort(other.Addr, other.Port))
+	d.p.noteClaim(existing.Name, addrPort(existing.Addr, existing.Port), addrPort(other.Addr, other.Port))
 }
 
 // AckPayload implements memberlist.PingDelegate.
 func (delegate) AckPayload() []byte { return nil }
 
 // NotifyPingComplete implements memberlist.PingDelegate.
-func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []byte) {
-	d.p.probes.answered(n.Name, rtt)
+func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
+	d.p.probed(n.Name)
 }

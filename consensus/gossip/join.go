@@ -47,7 +47,7 @@ func (p *Pool) Join(ctx context.Context, addresses ...string) (reached int, err 
 	return reached, errors.Join(errs...)
 }
 
-// joinHost tries all IP addresses of a host until one answers.
+// joinHost tries the IP addresses of a host one after another until one answers.
 func (p *Pool) joinHost(ctx context.Context, address string) error {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {

@@ -23,8 +23,8 @@ const (
 	quietMax  = 256         // kinds remembered
 )
 
-// memberlist tells of what it refuses in its log only. The texts are those of the
-// version in go.mod; tests hold them to it.
+// memberlist tells what it refuses only in its log. The texts are those of the version in
+// go.mod; a test with foreign nodes fails when they change.
 var refusals = []struct{ text, reason string }{
 	{"unacceptable label", reasonLabel},
 	{"label header", reasonLabel},
@@ -42,7 +42,7 @@ var refusals = []struct{ text, reason string }{
 	{"invalid msgType", reasonMalformed},
 }
 
-// Lines about what is everyday life, or what the package logs by itself.
+// Lines about everyday events, and events that this package logs itself.
 var dropped = []string{
 	"Stream connection", "Initiating push/pull", "Conflicting address for", "ignoring alive message",
 	"remote error: ", errRead.Error(),
@@ -75,7 +75,7 @@ func (w *logWriter) Write(b []byte) (int, error) {
 	}
 	for _, r := range refusals {
 		if strings.Contains(msg, r.text) {
-			w.refuse(r.reason, msg)
+			w.reportRefusal(r.reason, msg)
 			return len(b), nil
 		}
 	}
@@ -87,8 +87,8 @@ func (w *logWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// refuse counts refused traffic and logs it once an hour for each source.
-func (w *logWriter) refuse(reason, msg string) {
+// reportRefusal counts refused traffic and logs it once an hour for each source.
+func (w *logWriter) reportRefusal(reason, msg string) {
 	w.refused(reason)
 	from := "unknown"
 	if _, addr, ok := strings.Cut(msg, "from="); ok {
@@ -101,7 +101,8 @@ func (w *logWriter) refuse(reason, msg string) {
 	w.once(reason+" "+host, time.Hour, slog.LevelWarn, "refused gossip: "+msg, "reason", reason, "from", from)
 }
 
-// once logs, as a warning or an error, at most one line of a kind in a while, with the number of those left out.
+// once logs, as a warning or an error, at most one line of a kind in a while, with the number
+// of those left out.
 func (w *logWriter) once(kind string, while time.Duration, level slog.Level, msg string, args ...any) {
 	now := w.now()
 	w.mu.Lock()

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"bytes"
-	"context"
 	"log/slog"
 	"net/netip"
 	"strings"
@@ -116,28 +115,55 @@ func openAll(t testing.TB, cfgs ...Config) []*Pool {
 	return pools
 }
 
+// seen is all that a pool knows of a node.
+type seen struct {
+	Member
+	Probes evidence
+}
+
+func member(p *Pool, id string) seen {
+	m, _ := p.Member(id)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r := p.known[id]; r != nil {
+		return seen{m, r.probes}
+	}
+	return seen{}
+}
+
 // await waits until p's view of a node is as wanted.
-func await(t testing.TB, p *Pool, id, want string, ok func(Member) bool) Member {
+func await(t testing.TB, p *Pool, id, want string, ok func(seen) bool) seen {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
+	timeout := time.After(patience)
+	tick := time.NewTicker(5 * time.Millisecond)
+	defer tick.Stop()
 	for {
-		changed := p.Changed()
-		if m, found := p.Member(id); found && ok(m) {
+		m := member(p, id)
+		if m.ID != "" && ok(m) {
 			return m
 		}
 		select {
-		case <-changed:
-		case <-ctx.Done():
-			m, _ := p.Member(id)
+		case <-tick.C:
+		case <-timeout:
 			t.Fatalf("%s sees %+v, want %s", p.cfg.Meta.Name, m, want)
 		}
 	}
 }
 
-func isState(s State) func(Member) bool { return func(m Member) bool { return m.State == s } }
+func isState(s State) func(seen) bool { return func(m seen) bool { return m.State == s } }
 
-func has(k ProblemKind) func(Member) bool { return func(m Member) bool { return m.Has(k) } }
+// What a reason says of the problems that a member may have.
+const (
+	duplicateName = "also the name of "
+	duplicateID   = "also claimed at "
+	addressTaken  = "its address belongs to node "
+	badMetadata   = "unreadable metadata"
+	tcpOnly       = "answers over TCP but not over UDP"
+)
+
+func (m seen) has(problem string) bool { return strings.Contains(m.Reason, problem) }
+
+func has(problem string) func(seen) bool { return func(m seen) bool { return m.has(problem) } }
 
 // logLines collects log lines.
 type logLines struct {

@@ -40,7 +40,7 @@ func TestWhoHasAnAddress(t *testing.T) {
 				known.merge(nodes, now)
 			}
 			for id, r := range known {
-				if taken := known.taken(r) != nil; taken != (id == tt.taken) {
+				if taken := known.successor(r) != nil; taken != (id == tt.taken) {
 					t.Errorf("%s: taken is %v", id, taken)
 				}
 			}

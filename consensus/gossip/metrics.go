@@ -28,7 +28,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	}
 }
 
-func (m *metrics) refuse(reason string) { m.refusals.WithLabelValues(reason).Inc() }
+func (m *metrics) countRefusal(reason string) { m.refusals.WithLabelValues(reason).Inc() }
 
 func (m *metrics) register(p *Pool) error {
 	if m.registerer == nil {

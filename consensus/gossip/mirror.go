@@ -6,25 +6,24 @@ import (
 	"io"
 	"log"
 	"net"
-	"net/netip"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 )
 
-// errRead ends a mirror's join once it has what it wanted.
+// errRead ends a mirror's join once it has read the table.
 var errRead = errors.New("state was read")
 
-// mirror reads memberlist's own table: memberlist keeps to itself which members it
-// suspects and which of the gone ones left of their own will, but tells any node that
-// joins. The mirror is such a node, connected in memory to this one. It has left before
-// it ever said a word, so that nobody takes it for a member. See DESIGN.md.
+// mirror reads memberlist's own table. memberlist does not say which members it suspects,
+// nor which of the gone ones left by themselves, but it sends the whole table to any node
+// that joins. The mirror is such a node, connected in memory. It leaves before it joins,
+// so that nobody takes it for a member. See DESIGN.md.
 type mirror struct {
 	list *memberlist.Memberlist
 	got  []memberlist.Node
 }
 
-// newMirror mirrors the list with the settings main, whose streams dial opens.
+// newMirror mirrors the list with the settings main; dial opens a stream to that list.
 func newMirror(main *memberlist.Config, dial func() (net.Conn, error)) (*mirror, error) {
 	m := &mirror{}
 	cfg := memberlist.DefaultLANConfig()
@@ -35,7 +34,7 @@ func newMirror(main *memberlist.Config, dial func() (net.Conn, error)) (*mirror,
 	cfg.ProbeInterval, cfg.GossipInterval, cfg.PushPullInterval = 0, 0, 0 // it does nothing by itself
 	cfg.QueueCheckInterval = 24 * time.Hour
 	cfg.Logger = log.New(io.Discard, "", 0)
-	cfg.Transport = mirrorTransport{dial}
+	cfg.Transport = mirrorTransport{new(memberlist.MockNetwork).NewTransport(cfg.Name), dial}
 	cfg.Merge = m
 	var err error
 	if m.list, err = memberlist.Create(cfg); err != nil {
@@ -59,42 +58,20 @@ func (m *mirror) NotifyMerge(peers []*memberlist.Node) error {
 // read returns all nodes of the table. One caller at a time.
 func (m *mirror) read() ([]memberlist.Node, error) {
 	m.got = nil
-	if _, err := m.list.Join([]string{mirrorAddr.String()}); m.got == nil {
+	if _, err := m.list.Join([]string{"127.0.0.1:1"}); m.got == nil { // any address: see mirrorTransport
 		return nil, fmt.Errorf("read member table: %w", err)
 	}
 	return m.got, nil
 }
 
-func (m *mirror) close() error { return m.list.Shutdown() }
-
-// mirrorAddr is where the mirror believes that it, and the list, can be reached.
-var mirrorAddr = netip.MustParseAddrPort("127.0.0.1:1")
-
-// mirrorTransport connects to the mirrored list and nowhere else.
+// mirrorTransport connects to the mirrored list, whatever the address. Of memberlist's
+// transport in memory it has the rest: an address of its own, and nobody else in its network.
 type mirrorTransport struct {
+	*memberlist.MockTransport
 	dial func() (net.Conn, error)
 }
 
-var _ Transport = mirrorTransport{}
-
-func (mirrorTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return mirrorAddr.Addr().AsSlice(), int(mirrorAddr.Port()), nil
-}
-
-func (mirrorTransport) WriteTo([]byte, string) (time.Time, error) { return time.Now(), nil }
-
-func (mirrorTransport) WriteToAddress([]byte, memberlist.Address) (time.Time, error) {
-	return time.Now(), nil
-}
-
-func (mirrorTransport) PacketCh() <-chan *memberlist.Packet { return nil }
-
-func (t mirrorTransport) DialTimeout(string, time.Duration) (net.Conn, error) { return t.dial() }
-
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t mirrorTransport) DialAddressTimeout(memberlist.Address, time.Duration) (net.Conn, error) {
 	return t.dial()
 }
-
-func (mirrorTransport) StreamCh() <-chan net.Conn { return nil }
-
-func (mirrorTransport) Shutdown() error { return nil }

@@ -1,226 +1,224 @@
 package gossip
 
 import (
-	"errors"
 	"fmt"
-	"log/slog"
-	"math/rand/v2"
+	"net"
 	"net/netip"
 	"os"
+	"sync"
 	"syscall"
-	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 )
 
-// simulate opens n nodes on a network in memory, with the settings of production.
-func simulate(t *testing.T, net *Network, n int) []*Pool {
-	t.Helper()
-	if raceDetector {
-		t.Skip("the race detector crashes in a bubble with many timers: golang/go#78156")
-	}
-	// memberlist's last probes end a while after Close, and a bubble's time stands still
-	// once its test has returned.
-	t.Cleanup(func() { time.Sleep(time.Minute) })
-	pools := make([]*Pool, n)
-	for i := range pools {
-		cfg := testConfig(t, fmt.Sprintf("n%d", i))
-		cfg.tune, cfg.Logger = nil, slog.New(slog.DiscardHandler)
-		var err error
-		if cfg.Transport, err = net.Transport(addr(byte(i + 1))); err != nil {
-			t.Fatal(err)
-		}
-		pools[i] = open(t, cfg)
-		if i > 0 {
-			join(t, pools[i], pools[0])
-		}
-	}
-	return pools
+// Network carries gossip in memory for simulations of many nodes. It works in
+// the bubbles of testing/synctest.
+type Network struct {
+	mu    sync.Mutex
+	ports map[netip.AddrPort]*port
+	cut   map[[2]netip.AddrPort]bool // from, to
+	fault Fault
 }
 
-// count returns how many members p sees in a state.
-func count(p *Pool, s State) (n int) {
-	for _, m := range p.Members() {
-		if m.State == s {
-			n++
-		}
-	}
-	return n
+// Fault decides over what goes from one address to another: how long it takes and
+// whether it is lost. It is called for each packet, and for each write to a stream.
+type Fault func(from, to netip.AddrPort, packet bool) (delay time.Duration, lost bool)
+
+// NewNetwork returns a network without faults.
+func NewNetwork() *Network {
+	return &Network{ports: map[netip.AddrPort]*port{}, cut: map[[2]netip.AddrPort]bool{}}
 }
 
-// within waits until ok holds for all pools and returns how long that took.
-func within(t *testing.T, limit time.Duration, pools []*Pool, what string, ok func(*Pool) bool) time.Duration {
-	t.Helper()
-	start := time.Now()
-	for _, p := range pools {
-		timeout := time.After(limit - time.Since(start))
-		for {
-			changed := p.Changed()
-			if ok(p) {
-				break
-			}
-			select {
-			case <-changed:
-			case <-timeout:
-				t.Fatalf("%s: not %s after %v: %+v", p.cfg.Meta.Name, what, limit, p.Members())
-			}
-		}
-	}
-	return time.Since(start)
+// SetFault makes f decide over all that is sent from now on; nil ends that.
+func (n *Network) SetFault(f Fault) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.fault = f
 }
 
-func TestTwentyNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		net := NewNetwork()
-		pools := simulate(t, net, 20)
-		left, right := pools[:8], pools[8:]
-		sees := func(alive int) func(*Pool) bool {
-			return func(p *Pool) bool { return count(p, StateAlive) == alive }
-		}
-		t.Log("converged after", within(t, time.Minute, pools, "converged", sees(20)))
+// Cut loses all that a and b send to each other from now on.
+func (n *Network) Cut(a, b netip.AddrPort) {
+	n.CutOneWay(a, b)
+	n.CutOneWay(b, a)
+}
 
-		for _, a := range left {
-			for _, b := range right {
-				net.Cut(a.Addr(), b.Addr())
-			}
-		}
-		suspects := func(p *Pool) bool { return count(p, StateSuspect) > 0 }
-		t.Log("suspicion after", within(t, 30*time.Second, pools, "suspicious", suspects))
-		gaveUp := func(dead int) func(*Pool) bool {
-			return func(p *Pool) bool { return count(p, StateDead) == dead }
-		}
-		t.Log("left half gave the right one up after", within(t, 3*time.Minute, left, "alone", gaveUp(12)))
-		t.Log("right half gave the left one up after", within(t, 3*time.Minute, right, "alone", gaveUp(8)))
+// CutOneWay loses all that goes from one address to another.
+func (n *Network) CutOneWay(from, to netip.AddrPort) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cut[[2]netip.AddrPort{from, to}] = true
+}
 
-		time.Sleep(3 * time.Minute) // long after memberlist has forgotten the other half
-		net.HealAll()
-		t.Log("healed after", within(t, 5*time.Minute, pools, "healed", sees(20)))
+// Heal undoes all cuts between a and b.
+func (n *Network) Heal(a, b netip.AddrPort) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.cut, [2]netip.AddrPort{a, b})
+	delete(n.cut, [2]netip.AddrPort{b, a})
+}
+
+// HealAll undoes all cuts.
+func (n *Network) HealAll() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	clear(n.cut)
+}
+
+// Transport takes addr for one node, until the transport is shut down.
+func (n *Network) Transport(addr netip.AddrPort) (memberlist.NodeAwareTransport, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.ports[addr] != nil {
+		return nil, fmt.Errorf("listen on %s: %w", addr, syscall.EADDRINUSE)
+	}
+	p := &port{
+		net: n, addr: addr, done: make(chan struct{}),
+		packets: make(chan *memberlist.Packet, 1024), streams: make(chan net.Conn),
+	}
+	n.ports[addr] = p
+	return p, nil
+}
+
+// send says what becomes of something sent. to is nil if nobody is there.
+func (n *Network) send(from, addr netip.AddrPort, packet bool) (to *port, delay time.Duration, lost bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	to, lost = n.ports[addr], n.cut[[2]netip.AddrPort{from, addr}]
+	if n.fault != nil && !lost {
+		delay, lost = n.fault(from, addr, packet)
+	}
+	return to, delay, lost
+}
+
+// port is one node's end of a Network.
+type port struct {
+	net     *Network
+	addr    netip.AddrPort
+	packets chan *memberlist.Packet
+	streams chan net.Conn
+	done    chan struct{}
+	once    sync.Once
+}
+
+var _ memberlist.NodeAwareTransport = (*port)(nil)
+
+// FinalAdvertiseAddr implements memberlist.Transport.
+func (p *port) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+	return p.addr.Addr().AsSlice(), int(p.addr.Port()), nil
+}
+
+// WriteTo implements memberlist.Transport.
+func (p *port) WriteTo(b []byte, addr string) (time.Time, error) {
+	return p.WriteToAddress(b, memberlist.Address{Addr: addr})
+}
+
+// WriteToAddress implements memberlist.NodeAwareTransport.
+func (p *port) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	now := time.Now()
+	addr, err := netip.ParseAddrPort(a.Addr)
+	if err != nil {
+		return now, err
+	}
+	to, delay, lost := p.net.send(p.addr, addr, true)
+	if to == nil || lost {
+		return now, nil
+	}
+	b = append([]byte(nil), b...)
+	deliver := func() {
+		pkt := &memberlist.Packet{Buf: b, From: net.UDPAddrFromAddrPort(p.addr), Timestamp: time.Now()}
+		select {
+		case to.packets <- pkt:
+		default: // as a socket's buffer that is full
+		}
+	}
+	if delay > 0 {
+		time.AfterFunc(delay, deliver)
+	} else {
+		deliver()
+	}
+	return now, nil
+}
+
+// PacketCh implements memberlist.Transport.
+func (p *port) PacketCh() <-chan *memberlist.Packet { return p.packets }
+
+// DialTimeout implements memberlist.Transport.
+func (p *port) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
+	return p.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
+}
+
+// DialAddressTimeout implements memberlist.NodeAwareTransport.
+func (p *port) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	addr, err := netip.ParseAddrPort(a.Addr)
+	if err != nil {
+		return nil, err
+	}
+	fail := func(err error) error {
+		return &net.OpError{Op: "dial", Net: "tcp", Addr: net.TCPAddrFromAddrPort(addr), Err: err}
+	}
+	to, there, lost := p.net.send(p.addr, addr, false)
+	_, back, lostBack := p.net.send(addr, p.addr, false)
+	wait := there + back
+	if lost = lost || lostBack || wait > timeout; lost {
+		wait = timeout
+	}
+	select {
+	case <-time.After(wait):
+	case <-p.done:
+		return nil, fail(net.ErrClosed)
+	}
+	switch {
+	case lost:
+		return nil, fail(os.ErrDeadlineExceeded)
+	case to == nil:
+		return nil, fail(syscall.ECONNREFUSED)
+	}
+	here, far := net.Pipe()
+	select {
+	case to.streams <- &pipe{Conn: far, net: p.net, from: addr, to: p.addr}:
+		return &pipe{Conn: here, net: p.net, from: p.addr, to: addr}, nil
+	case <-to.done:
+		return nil, fail(syscall.ECONNREFUSED)
+	case <-p.done:
+		return nil, fail(net.ErrClosed)
+	}
+}
+
+// StreamCh implements memberlist.Transport.
+func (p *port) StreamCh() <-chan net.Conn { return p.streams }
+
+// Shutdown implements memberlist.Transport.
+func (p *port) Shutdown() error {
+	p.once.Do(func() {
+		p.net.mu.Lock()
+		delete(p.net.ports, p.addr)
+		p.net.mu.Unlock()
+		close(p.done)
 	})
+	return nil
 }
 
-// 30 % loss and 200 ± 100 ms on the way give no node up for long, and never two at a time.
-// That none is given up at all memberlist can't promise: its queue starts counting anew
-// whenever it is empty for a moment (TransmitLimitedQueue.deleteItem), so that two messages
-// of one length may get one number, and the second then replaces the first. If that was a
-// refutation that nobody has heard yet, then only the next word of that node helps.
-func TestBadNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		net := NewNetwork()
-		pools := simulate(t, net, 5)
-		net.SetFault(func(_, _ netip.AddrPort, packet bool) (time.Duration, bool) {
-			delay := 100*time.Millisecond + rand.N(200*time.Millisecond)
-			return delay, packet && rand.N(100) < 30
-		})
-		var given, looks, suspected int
-		for range 300 {
-			time.Sleep(time.Second)
-			for _, p := range pools {
-				dead := 0
-				for _, m := range p.Members() {
-					if m.State != StateDead {
-						continue
-					}
-					dead++
-					if d := time.Since(m.Since); d > 45*time.Second {
-						t.Errorf("%s has given up %s, which is alive, for %v", p.cfg.Meta.Name, m.Name, d)
-					}
-				}
-				if dead > 1 {
-					t.Errorf("%s gave up %d members at a time", p.cfg.Meta.Name, dead)
-				}
-				given += dead
-				suspected += count(p, StateSuspect)
-				looks += len(pools) - 1
-			}
-		}
-		if given*50 > looks {
-			t.Errorf("members that are alive were given up %d of %d times that they were looked at", given, looks)
-		}
-		if suspected == 0 {
-			t.Error("nobody was suspected: the network is not bad")
-		}
-		net.SetFault(nil)
-		within(t, 5*time.Minute, pools, "well again", func(p *Pool) bool { return count(p, StateAlive) == 5 })
-	})
+// pipe is one end of a stream.
+type pipe struct {
+	net.Conn
+	net      *Network
+	from, to netip.AddrPort
+	mu       sync.Mutex
+	broken   bool // something was lost: what follows would make no sense
 }
 
-func TestNetwork(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		net := NewNetwork()
-		a, err := net.Transport(addr(1))
-		if err != nil {
-			t.Fatal(err)
-		}
-		b, err := net.Transport(addr(2))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := net.Transport(addr(1)); !errors.Is(err, syscall.EADDRINUSE) {
-			t.Errorf("an address taken twice: %v", err)
-		}
-		to := memberlist.Address{Addr: addr(2).String()}
-		send := func() bool {
-			if _, err := a.WriteToAddress([]byte("hello"), to); err != nil {
-				t.Fatal(err)
-			}
-			synctest.Wait()
-			select {
-			case p := <-b.PacketCh():
-				return p.From.String() == addr(1).String() && string(p.Buf) == "hello"
-			default:
-				return false
-			}
-		}
-		dial := func() (time.Duration, error) {
-			stop := make(chan struct{})
-			go func() {
-				select {
-				case c := <-b.StreamCh():
-					c.Close()
-				case <-stop:
-				}
-			}()
-			defer close(stop)
-			start := time.Now()
-			c, err := a.DialAddressTimeout(to, time.Second)
-			if err == nil {
-				c.Close()
-			}
-			return time.Since(start), err
-		}
-		if !send() {
-			t.Error("packet lost")
-		}
-		if _, err := dial(); err != nil {
-			t.Error(err)
-		}
-		net.CutOneWay(addr(2), addr(1))
-		if !send() {
-			t.Error("a cut the other way lost a packet")
-		}
-		if d, err := dial(); d != time.Second || !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("a stream over a cut: %v after %v", err, d)
-		}
-		net.Cut(addr(1), addr(2))
-		if send() {
-			t.Error("a packet got through a cut")
-		}
-		net.Heal(addr(2), addr(1))
-		if !send() {
-			t.Error("a packet is lost after the cut")
-		}
-		net.SetFault(func(netip.AddrPort, netip.AddrPort, bool) (time.Duration, bool) { return 300 * time.Millisecond, false })
-		if d, err := dial(); d != 600*time.Millisecond || err != nil {
-			t.Errorf("a slow stream: %v after %v", err, d)
-		}
-		net.SetFault(nil)
-		if err := b.Shutdown(); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := a.DialAddressTimeout(to, time.Second); !errors.Is(err, syscall.ECONNREFUSED) {
-			t.Errorf("a stream to nobody: %v", err)
-		}
-	})
+// Write implements net.Conn. What is lost looks as if it was sent: the reader waits.
+func (c *pipe) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_, delay, lost := c.net.send(c.from, c.to, false)
+	if c.broken = c.broken || lost; c.broken {
+		return len(b), nil
+	}
+	time.Sleep(delay)
+	return c.Conn.Write(b)
 }
+
+// RemoteAddr implements net.Conn.
+func (c *pipe) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.to) }

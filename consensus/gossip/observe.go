@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// look asks for a look at memberlist's table; it may be called anywhere.
+// look makes observe read memberlist's table. It never waits.
 func (p *Pool) look() {
 	select {
 	case p.dirty <- struct{}{}:
@@ -16,24 +16,21 @@ func (p *Pool) look() {
 	}
 }
 
-// observe looks at memberlist's table whenever an event asks for it, and at intervals
-// because nothing tells of suspicions.
+// observe reads memberlist's table whenever an event asks for it, and at intervals because
+// no event tells of suspicions.
 func (p *Pool) observe(ctx context.Context) {
 	for {
-		timer := time.NewTimer(p.lookInterval())
 		select {
 		case <-p.dirty:
-		case <-timer.C:
+		case <-time.After(p.lookInterval()):
 		case <-ctx.Done():
-			timer.Stop()
 			return
 		}
-		timer.Stop()
 		start := time.Now()
 		if err := p.lookNow(); err != nil && ctx.Err() == nil {
 			p.logs.once("look", quietTime, slog.LevelWarn, "gossip's members may be out of date", "error", err)
 		}
-		// However many events there are, four fifths of the time go to others.
+		// Reading takes a fifth of the time at most, however many events there are.
 		select {
 		case <-time.After(4 * time.Since(start)):
 		case <-ctx.Done():
@@ -50,6 +47,7 @@ func (p *Pool) lookInterval() time.Duration {
 	return max(p.probeInterval, time.Duration(len(p.known))*5*time.Millisecond)
 }
 
+// lookNow reads memberlist's table. One caller at a time.
 func (p *Pool) lookNow() error {
 	nodes, err := p.mirror.read()
 	if err != nil {
@@ -60,29 +58,17 @@ func (p *Pool) lookNow() error {
 	defer p.mu.Unlock()
 	turned, changed := p.known.merge(nodes, now)
 	for _, r := range turned {
-		p.logTurn(r, now)
+		p.logState(r, now)
 	}
-	for id, r := range p.known {
-		if e := p.probes.of(id); e.tcpOnly() != r.tcpOnly || e.failing() != r.failing {
-			r.tcpOnly, r.failing, changed = e.tcpOnly(), e.failing(), true
-		}
+	if changed {
+		close(p.changed)
+		p.changed = make(chan struct{})
 	}
-	if !changed {
-		return nil
-	}
-	p.probes.keep(func(id string) bool { return p.known[id] != nil })
-	p.notify()
 	return nil
 }
 
-// notify wakes who waits for a change; p.mu is held.
-func (p *Pool) notify() {
-	close(p.changed)
-	p.changed = make(chan struct{})
-}
-
-// logTurn says what became of a node; p.mu is held.
-func (p *Pool) logTurn(r *record, now time.Time) {
+// logState logs the new state of a node; p.mu is held.
+func (p *Pool) logState(r *record, now time.Time) {
 	if r.id == p.cfg.NodeID {
 		return
 	}
@@ -91,9 +77,9 @@ func (p *Pool) logTurn(r *record, now time.Time) {
 	case StateAlive:
 		log.Info("gossip: node is alive")
 	case StateSuspect:
-		log.Info("gossip: node is suspected", "reason", p.probes.of(r.id).why(now))
+		log.Info("gossip: node is suspected", "reason", r.probes.why(now))
 	case StateDead:
-		log.Warn("gossip: node is given up", "reason", p.probes.of(r.id).why(now))
+		log.Warn("gossip: node is given up", "reason", r.probes.why(now))
 	case StateLeft:
 		log.Info("gossip: node has left")
 	}
@@ -107,9 +93,9 @@ const claimWarn = 2 * time.Minute
 // members.
 func (p *Pool) claimTime() time.Duration { return 3 * p.pushPull }
 
-// conflict notes that other claims the id of the node at addr. It runs under memberlist's
+// noteClaim notes that other claims the id of the node at addr. It runs under memberlist's
 // lock.
-func (p *Pool) conflict(id string, addr, other netip.AddrPort) {
+func (p *Pool) noteClaim(id string, addr, other netip.AddrPort) {
 	if id == p.cfg.NodeID {
 		select {
 		case p.disputed <- struct{}{}:
@@ -119,14 +105,12 @@ func (p *Pool) conflict(id string, addr, other netip.AddrPort) {
 	now := p.cfg.Now()
 	p.mu.Lock()
 	r := p.known[id]
-	if r == nil { // so new that it was not looked at yet; the claim will come again
+	if r == nil { // the node is newer than the last look; the claim will come again
 		p.mu.Unlock()
 		return
 	}
-	fresh := r.claim != other || now.Sub(r.claimAt) >= p.claimTime()
-	if fresh {
+	if r.claim != other || now.Sub(r.claimAt) >= p.claimTime() {
 		r.claim, r.claimFirst = other, now
-		p.notify()
 	}
 	r.claimAt = now
 	lasting := now.Sub(r.claimFirst) >= claimWarn
@@ -139,9 +123,9 @@ func (p *Pool) conflict(id string, addr, other netip.AddrPort) {
 		"node", id, "addr", addr.String(), "other", other.String())
 }
 
-// announce tells the others of this node's address when they hold another one for it:
-// after a crash it may have come back elsewhere, and they take the new address only once
-// they have given up the old.
+// announce tells the others this node's address while they hold another one for it. After
+// a crash the node may have come back elsewhere, and they take the new address only once
+// they have given up the old one.
 func (p *Pool) announce(ctx context.Context) {
 	for {
 		select {
@@ -166,23 +150,23 @@ func (p *Pool) announce(ctx context.Context) {
 	}
 }
 
-// reconnect tries one dead node at a time. memberlist does not, once it has forgotten
-// it: a partition of a minute would last for ever.
+// reconnect tries one dead node at a time. memberlist forgets dead nodes, so that without
+// this a partition of a minute would last for ever.
 func (p *Pool) reconnect(ctx context.Context) {
 	ticker := time.NewTicker(p.pushPull)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			p.exchange(1, func(r *record) bool { return r.state == StateDead && p.known.taken(r) == nil })
+			p.exchange(1, func(r *record) bool { return r.state == StateDead && p.known.successor(r) == nil })
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// exchange exchanges members with up to n random ones of those that which selects. That
-// it may fail is why it is repeated.
+// exchange exchanges members with up to n random nodes that which selects. An error is
+// ignored because callers repeat it.
 func (p *Pool) exchange(n int, which func(*record) bool) {
 	p.mu.Lock()
 	var addrs []string

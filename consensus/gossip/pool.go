@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,7 +29,6 @@ type Pool struct {
 	log     *slog.Logger
 	logs    *logWriter
 	metrics *metrics
-	probes  *probes
 	ring    *memberlist.Keyring
 	net     *transport
 	list    *memberlist.Memberlist
@@ -43,7 +44,7 @@ type Pool struct {
 
 	self sync.Mutex // held while memberlist changes or removes this node
 
-	mu      sync.Mutex
+	mu      sync.Mutex // never held while memberlist is called, which calls back under its own lock
 	known   table
 	changed chan struct{}
 	closed  bool
@@ -56,11 +57,10 @@ func Open(cfg Config) (_ *Pool, err error) {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
 	p := &Pool{
-		cfg: cfg, log: cfg.Logger, metrics: newMetrics(cfg.Registerer), probes: newProbes(cfg.Now),
-		dirty: make(chan struct{}, 1), disputed: make(chan struct{}, 1),
-		known: table{}, changed: make(chan struct{}),
+		cfg: cfg, log: cfg.Logger, metrics: newMetrics(cfg.Registerer),
+		dirty: make(chan struct{}, 1), disputed: make(chan struct{}, 1), known: table{}, changed: make(chan struct{}),
 	}
-	p.logs = &logWriter{log: cfg.Logger, now: cfg.Now, refused: p.metrics.refuse}
+	p.logs = &logWriter{log: cfg.Logger, now: cfg.Now, refused: p.metrics.countRefusal}
 	if p.ring, err = newKeyring(cfg.Keys()); err != nil {
 		return nil, fmt.Errorf("open gossip: %w", err)
 	}
@@ -76,7 +76,7 @@ func Open(cfg Config) (_ *Pool, err error) {
 	return p, nil
 }
 
-// start begins to listen and looks at the table for the first time.
+// start listens and reads the table for the first time.
 func (p *Pool) start() error {
 	m := p.cfg.lan()
 	p.probeInterval, p.pushPull = m.ProbeInterval, m.PushPullInterval
@@ -94,7 +94,7 @@ func (p *Pool) start() error {
 		m.BindPort, m.AdvertisePort = s.GetAutoBindPort(), s.GetAutoBindPort()
 		inner = s
 	}
-	p.net = newTransport(inner, p.probes, m.TCPTimeout, p.metrics.refuse)
+	p.net = newTransport(inner, p, m.TCPTimeout)
 	m.Transport = p.net
 	ip, _, err := inner.FinalAdvertiseAddr(m.AdvertiseAddr, m.AdvertisePort)
 	if err != nil {
@@ -133,9 +133,8 @@ func (p *Pool) dialSelf() (net.Conn, error) {
 	return here, nil
 }
 
-// Close ends gossip. Nodes that were not told by [Pool.Leave] will suspect this one. A
-// probe that memberlist has under way may outlive Close by some seconds; it has no
-// socket any more.
+// Close ends gossip. The others will suspect this node, unless [Pool.Leave] has told them. A probe that
+// memberlist has under way may outlive Close by some seconds, but it has no socket any more.
 func (p *Pool) Close() error {
 	p.mu.Lock()
 	closed := p.closed
@@ -158,7 +157,7 @@ func (p *Pool) Close() error {
 	}
 	p.wg.Wait()
 	if p.mirror != nil {
-		err = errors.Join(err, p.mirror.close())
+		err = errors.Join(err, p.mirror.list.Shutdown())
 	}
 	p.metrics.unregister()
 	return err
@@ -171,21 +170,31 @@ func (p *Pool) Addr() netip.AddrPort {
 	return p.known[p.cfg.NodeID].addr
 }
 
-// Members returns every node known, this one and those gone included, ordered by id.
-func (p *Pool) Members() []Member {
+// Member returns what is known of a node, also when it is gone.
+func (p *Pool) Member(id string) (Member, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.known.members(p.cfg.NodeID, p.cfg.Now(), p.claimTime(), p.probes)
+	r := p.known[id]
+	if r == nil {
+		return Member{}, false
+	}
+	return p.describe(r), true
 }
 
-// Member returns one node.
-func (p *Pool) Member(id string) (Member, bool) {
-	for _, m := range p.Members() {
-		if m.ID == id {
-			return m, true
-		}
+// Members returns every node known, this one and those gone included, ordered by id.
+func (p *Pool) Members() (all []Member) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(p.known)) {
+		all = append(all, p.describe(p.known[id]))
 	}
-	return Member{}, false
+	return all
+}
+
+// describe needs p.mu held.
+func (p *Pool) describe(r *record) Member {
+	reason := p.known.explain(r, p.cfg.NodeID, p.cfg.Now(), p.claimTime())
+	return Member{ID: r.id, Meta: r.meta, Self: r.id == p.cfg.NodeID, GossipAddr: r.addr, State: r.state, Since: r.since, Reason: reason}
 }
 
 // Changed returns a channel that is closed by the next change of the members: joined,
@@ -196,13 +205,13 @@ func (p *Pool) Changed() <-chan struct{} {
 	return p.changed
 }
 
-// AddressOf returns the freshest peer address known of a node, whether it is alive or
+// AddressOf returns the newest peer address known of a node, whether the node is alive or
 // not. An address that belongs to another node now is not returned.
 func (p *Pool) AddressOf(id string) (string, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := p.known[id]
-	if r == nil || r.meta.PeerAddr == "" || p.known.taken(r) != nil {
+	if r == nil || r.meta.PeerAddr == "" || p.known.successor(r) != nil {
 		return "", false
 	}
 	return r.meta.PeerAddr, true

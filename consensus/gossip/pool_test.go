@@ -21,11 +21,11 @@ func TestLifeOfACluster(t *testing.T) {
 	a, b, c := pools[0], pools[1], pools[2]
 	bID, cID := b.cfg.NodeID, c.cfg.NodeID
 
-	m, _ := a.Member(bID)
+	m := member(a, bID)
 	if m.Meta != b.cfg.Meta || m.GossipAddr != b.Addr() || m.Self || m.Reason != "" || m.Since.IsZero() {
 		t.Errorf("b is %+v", m)
 	}
-	if self, _ := a.Member(a.cfg.NodeID); !self.Self {
+	if self := member(a, a.cfg.NodeID); !self.Self {
 		t.Errorf("self is %+v", self)
 	}
 	if got := len(a.Members()); got != 3 {
@@ -37,7 +37,7 @@ func TestLifeOfACluster(t *testing.T) {
 	if err := b.SetMeta(t.Context(), meta); err != nil {
 		t.Fatal(err)
 	}
-	await(t, a, bID, "the new metadata", func(m Member) bool { return m.Meta == meta })
+	await(t, a, bID, "the new metadata", func(m seen) bool { return m.Meta == meta })
 	if got, ok := a.AddressOf(bID); !ok || got != "192.0.2.7:7947" {
 		t.Errorf("address of b: %q %v", got, ok)
 	}
@@ -46,13 +46,13 @@ func TestLifeOfACluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	closePool(t, b)
-	if m := await(t, a, bID, "left", isState(StateLeft)); m.Reason == "" || m.SuspectedBy != "" {
+	if m := await(t, a, bID, "left", isState(StateLeft)); m.Reason != "it said that it leaves" {
 		t.Errorf("b left, but is %+v", m)
 	}
 
 	closePool(t, c)
-	m = await(t, a, cID, "dead", func(m Member) bool { return m.State == StateDead && m.SuspectedBy != "" })
-	if m.SuspectedBy != a.cfg.NodeID || !strings.Contains(m.Reason, "connection refused") {
+	m = await(t, a, cID, "dead", func(m seen) bool { return m.State == StateDead && !m.has("reported by another member") })
+	if !strings.Contains(m.Reason, "connection refused") {
 		t.Errorf("c died, but is %+v", m)
 	}
 	err := testutil.GatherAndCompare(reg, strings.NewReader(`
@@ -78,6 +78,9 @@ tenement_gossip_members{state="suspect"} 0
 	}
 	if err := a.Leave(t.Context()); !errors.Is(err, ErrClosed) {
 		t.Errorf("Leave after Close: %v", err)
+	}
+	if _, err := a.Join(t.Context(), a.Addr().String()); !errors.Is(err, ErrClosed) {
+		t.Errorf("Join after Close: %v", err)
 	}
 }
 
@@ -145,7 +148,7 @@ func TestJoinEndsWithItsContext(t *testing.T) {
 }
 
 // nowhere is a transport that cannot say where it is.
-type nowhere struct{ mirrorTransport }
+type nowhere struct{ memberlist.MockTransport }
 
 func (nowhere) FinalAdvertiseAddr(string, int) (net.IP, int, error) { return net.IPv4zero, 0, nil }
 
@@ -156,7 +159,7 @@ func TestOpenRefuses(t *testing.T) {
 	}{
 		"id":         {func(c *Config) { c.NodeID = "node-1" }, "node id"},
 		"upper case": {func(c *Config) { c.NodeID = strings.ToUpper(c.NodeID) }, "lower case"},
-		"nowhere":    {func(c *Config) { c.Transport = nowhere{} }, "no address that others can reach"},
+		"nowhere":    {func(c *Config) { c.Transport = &nowhere{} }, "no address that others can reach"},
 		"cluster":    {func(c *Config) { c.ClusterID = "" }, "cluster id"},
 		"bind":       {func(c *Config) { c.Bind = "localhost" }, `bind "localhost"`},
 		"port":       {func(c *Config) { c.Port = 65536 }, "port 65536"},

@@ -5,60 +5,36 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"sync"
 	"syscall"
 	"time"
 )
 
-// probes remembers how this node's own probes of the others went, so that it can be said
-// why one is suspected.
-type probes struct {
-	now  func() time.Time
-	mu   sync.Mutex
-	seen map[string]evidence // by node id
-}
-
-// evidence is how one node answered.
+// evidence is how a node answered this node's own probes. It explains why the node is
+// suspected.
 type evidence struct {
-	answered time.Time     // its last answer, of any kind
-	rtt      time.Duration // of the last one over UDP
-	silent   time.Time     // since when UDP is not answered; zero: it is
-	tcpAt    time.Time     // last attempt over TCP
-	tcp      error         // what came of it; nil: an answer
+	answered time.Time // its last answer, over UDP or TCP
+	silent   time.Time // since when UDP is not answered; zero: it is
+	tcpAt    time.Time // last attempt over TCP
+	tcp      error     // the outcome of that; nil: an answer
 }
 
-func newProbes(now func() time.Time) *probes {
-	return &probes{now: now, seen: map[string]evidence{}}
+// probed notes an answer over UDP.
+func (p *Pool) probed(id string) {
+	p.note(id, func(e *evidence, now time.Time) { e.answered, e.silent = now, time.Time{} })
 }
 
-func (p *probes) change(id string, f func(e *evidence, now time.Time)) {
-	if id == "" {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	e := p.seen[id]
-	f(&e, p.now())
-	p.seen[id] = e
-}
-
-// answered notes an answer over UDP.
-func (p *probes) answered(id string, rtt time.Duration) {
-	p.change(id, func(e *evidence, now time.Time) { e.answered, e.rtt, e.silent = now, rtt, time.Time{} })
-}
-
-// silent notes that UDP was not answered in time.
-func (p *probes) silent(id string) {
-	p.change(id, func(e *evidence, now time.Time) {
+// probedInVain notes that UDP was not answered in time.
+func (p *Pool) probedInVain(id string) {
+	p.note(id, func(e *evidence, now time.Time) {
 		if e.silent.IsZero() {
 			e.silent = now
 		}
 	})
 }
 
-// stream notes what came of an attempt over TCP.
-func (p *probes) stream(id string, err error) {
-	p.change(id, func(e *evidence, now time.Time) {
+// probedTCP notes the outcome of an attempt over TCP.
+func (p *Pool) probedTCP(id string, err error) {
+	p.note(id, func(e *evidence, now time.Time) {
 		e.tcpAt, e.tcp = now, err
 		if err == nil {
 			e.answered = now
@@ -66,38 +42,27 @@ func (p *probes) stream(id string, err error) {
 	})
 }
 
-func (p *probes) of(id string) evidence {
+// note changes the evidence about a node that is known.
+func (p *Pool) note(id string, change func(e *evidence, now time.Time)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.seen[id]
-}
-
-// keep forgets all nodes that known does not name.
-func (p *probes) keep(known func(id string) bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for id := range p.seen {
-		if !known(id) {
-			delete(p.seen, id)
-		}
+	if r := p.known[id]; r != nil {
+		change(&r.probes, p.cfg.Now())
 	}
 }
 
 // tcpOnly reports whether the node answers over TCP but not over UDP.
-func (e evidence) tcpOnly() bool {
+func (e *evidence) tcpOnly() bool {
 	return !e.silent.IsZero() && e.tcp == nil && !e.tcpAt.Before(e.silent)
 }
 
-// failing reports whether this node's own last probe had no answer at all.
-func (e evidence) failing() bool { return !e.silent.IsZero() && !e.tcpOnly() }
-
-// why says what is known about a node that is not heard from any more.
-func (e evidence) why(now time.Time) string {
+// why says what is known about a node that does not answer the cluster.
+func (e *evidence) why(now time.Time) string {
 	last := "never answered a probe of this node"
 	if !e.answered.IsZero() {
 		last = fmt.Sprintf("last answer to this node %s ago", now.Sub(e.answered).Round(time.Second))
 	}
-	if !e.failing() {
+	if e.silent.IsZero() || e.tcpOnly() {
 		return "reported by another member; " + last
 	}
 	tcp := "not tried"

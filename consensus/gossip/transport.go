@@ -39,7 +39,7 @@ func listen(bind string, port int, logger *log.Logger) (*sockets, error) {
 	}
 }
 
-// DialAddressTimeout implements memberlist.NodeAwareTransport.
+// DialAddressTimeout implements memberlist.Transport.
 func (s *sockets) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	d := net.Dialer{Timeout: timeout}
 	return d.DialContext(s.ctx, "tcp", a.Addr)
@@ -52,12 +52,11 @@ func (s *sockets) Shutdown() error {
 }
 
 // transport lies between memberlist and the network. It sees what memberlist does not
-// tell: which probes fail over UDP, and how TCP then answers. It also ends every stream
-// on Shutdown, for memberlist does not wait for those it reads.
+// tell: which probes fail over UDP, and how TCP then answers. Shutdown also ends every
+// stream, because memberlist does not wait for those it reads.
 type transport struct {
-	Transport
-	probes     *probes
-	refused    func(reason string)
+	memberlist.NodeAwareTransport
+	pool       *Pool
 	tcpTimeout time.Duration // a dial with less patience is a probe
 	streams    chan net.Conn
 	done       chan struct{}
@@ -70,9 +69,9 @@ type transport struct {
 	joined map[string]bool // addresses being joined → a connection was made
 }
 
-func newTransport(inner Transport, p *probes, tcpTimeout time.Duration, refused func(string)) *transport {
+func newTransport(inner memberlist.NodeAwareTransport, p *Pool, tcpTimeout time.Duration) *transport {
 	t := &transport{
-		Transport: inner, probes: p, refused: refused, tcpTimeout: tcpTimeout,
+		NodeAwareTransport: inner, pool: p, tcpTimeout: tcpTimeout,
 		streams: make(chan net.Conn), done: make(chan struct{}),
 		open: map[*stream]struct{}{}, joined: map[string]bool{},
 	}
@@ -83,7 +82,7 @@ func newTransport(inner Transport, p *probes, tcpTimeout time.Duration, refused 
 func (t *transport) accept() {
 	for {
 		select {
-		case c := <-t.Transport.StreamCh():
+		case c := <-t.NodeAwareTransport.StreamCh():
 			if s, ok := t.track(c, "", true); ok {
 				t.hand(s)
 			}
@@ -110,14 +109,14 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, timeout)
 }
 
-// DialAddressTimeout implements memberlist.NodeAwareTransport.
+// DialAddressTimeout implements memberlist.Transport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	if a.Name != "" && timeout < t.tcpTimeout {
-		t.probes.silent(a.Name) // a probe dials only when UDP has not answered
+		t.pool.probedInVain(a.Name) // a probe dials only when UDP has not answered
 	}
-	c, err := t.Transport.DialAddressTimeout(a, timeout)
+	c, err := t.NodeAwareTransport.DialAddressTimeout(a, timeout)
 	if err != nil {
-		t.probes.stream(a.Name, err)
+		t.pool.probedTCP(a.Name, err)
 		return nil, err
 	}
 	t.mu.Lock()
@@ -152,7 +151,7 @@ func (t *transport) track(c net.Conn, peer string, in bool) (*stream, bool) {
 	defer t.mu.Unlock()
 	if t.open == nil || in && t.in >= maxStreams {
 		if t.open != nil {
-			t.refused(reasonOverload)
+			t.pool.metrics.countRefusal(reasonOverload)
 		}
 		_ = c.Close()
 		return nil, false
@@ -168,7 +167,7 @@ func (t *transport) track(c net.Conn, peer string, in bool) (*stream, bool) {
 // Shutdown implements memberlist.Transport.
 func (t *transport) Shutdown() (err error) {
 	t.once.Do(func() { // memberlist calls it also when it fails to start
-		err = t.Transport.Shutdown()
+		err = t.NodeAwareTransport.Shutdown()
 		close(t.done)
 		t.wg.Wait()
 		t.mu.Lock()
@@ -196,9 +195,9 @@ func (s *stream) Read(b []byte) (int, error) {
 	n, err := s.Conn.Read(b)
 	s.once.Do(func() {
 		if n > 0 {
-			s.t.probes.stream(s.peer, nil)
-		} else if err != nil {
-			s.t.probes.stream(s.peer, err)
+			s.t.pool.probedTCP(s.peer, nil)
+		} else {
+			s.t.pool.probedTCP(s.peer, err)
 		}
 	})
 	return n, err

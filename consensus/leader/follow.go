@@ -10,17 +10,16 @@ import (
 )
 
 const (
-	// followEvery is the pause between two questions whether a node follows, and how long one
-	// may take.
+	// followEvery is the pause between two questions whether a node follows, and the time-out of
+	// each.
 	followEvery = 3 * time.Second
-	// minBehind is how many answers in a row must say that it does not: a machine may be busy,
-	// a link may lose packets.
+	// minBehind is how many answers in a row must say that it does not. One alone proves little: a
+	// machine may be busy, a link may lose packets.
 	minBehind = 3
 )
 
-// watchFollowers notes in the state which nodes answer, and yet don't follow what is decided:
-// what would be placed on them would never start. It runs until ctx ends, or a change can't be
-// stored.
+// watchFollowers notes in the state which nodes answer but don't follow what the cluster decides:
+// an instance placed there would never start. It runs until ctx ends, or a change can't be stored.
 func watchFollowers(ctx context.Context, cfg Config) error {
 	failures := map[string]int{}
 	for {
@@ -53,7 +52,7 @@ func watchFollowers(ctx context.Context, cfg Config) error {
 	}
 }
 
-// followers asks about all nodes that are up, at once.
+// followers asks about all nodes that are up, in parallel. A nil error means that the node follows.
 func followers(ctx context.Context, cfg Config, v *state.View) map[string]error {
 	ctx, cancel := context.WithTimeout(ctx, followEvery)
 	defer cancel()
@@ -61,15 +60,15 @@ func followers(ctx context.Context, cfg Config, v *state.View) map[string]error 
 	var asking sync.WaitGroup
 	out := map[string]error{}
 	for n := range v.Nodes() {
-		if n.ID == cfg.Cluster.ID() {
-			out[n.ID] = nil // it leads
-			continue
-		}
-		if !n.Reachable() {
+		leads := n.ID == cfg.Cluster.ID()
+		if !leads && !n.Reachable() {
 			continue
 		}
 		asking.Go(func() {
-			err := cfg.Follows(ctx, n.ID)
+			var err error
+			if !leads {
+				err = cfg.Follows(ctx, n.ID)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			out[n.ID] = err

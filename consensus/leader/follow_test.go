@@ -57,3 +57,19 @@ func TestBehind(t *testing.T) {
 		<-done
 	})
 }
+
+// TestFollowersAroundTheLeader: the leader's own answer is noted while the others' arrive. The race
+// detector checks that.
+func TestFollowersAroundTheLeader(t *testing.T) {
+	f := newFake(t)
+	ids := []string{"a", "b", "c", "d", f.ID(), "z"}
+	for _, id := range ids {
+		f.do(state.Command{DescribeNode: &state.DescribeNode{Node: api.Node{ID: id, Name: id, StateVersion: state.StateVersion}}})
+	}
+	behind := errors.New("behind")
+	cfg := Config{Cluster: f, Follows: func(context.Context, string) error { return behind }}
+	got := followers(t.Context(), cfg, f.View())
+	if len(got) != len(ids) || got[f.ID()] != nil || !errors.Is(got["a"], behind) {
+		t.Errorf("got %v", got)
+	}
+}

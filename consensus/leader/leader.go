@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
+	"golang.org/x/sync/errgroup"
 )
 
 // Cluster is what the leader's work needs of consensus. Its writes return once they are
@@ -22,8 +23,8 @@ type Cluster interface {
 	// Leadership reports whether this node leads, and returns a channel that is closed
 	// when that has changed, if only for a moment.
 	Leadership() (leading bool, changed <-chan struct{})
-	// PreviousLeader returns the id of the leader before this node and when it was last
-	// heard of; "" if there was none.
+	// PreviousLeader returns the id of the leader before this node and when this node last
+	// heard from it; "" if there was none.
 	PreviousLeader() (id string, contact time.Time)
 	// Barrier returns once everything committed before it has been applied here.
 	Barrier(ctx context.Context) error
@@ -41,31 +42,38 @@ type Cluster interface {
 
 // Prober reaches the nodes.
 type Prober interface {
-	// Ping returns nil once the node has answered. [ErrRefused] is in the error if the
-	// machine answers and the process does not, [ErrLeaving] if that is about to end,
-	// [ErrStranger] if it has not the cluster's secret.
+	// Ping returns nil once the node has answered. The error wraps [ErrRefused] if the machine
+	// answers but the process does not, [ErrLeaving] if the process is about to end, and
+	// [ErrStranger] if it does not have the cluster's secret.
 	Ping(ctx context.Context, node string) error
 }
 
-// ErrRefused is wrapped by the errors of probes to which a machine answered that nobody
-// listens there: the process has ended. A slow machine does not say that.
+// ErrRefused is wrapped by the error of a probe if the machine says that nobody listens there:
+// the process has ended. A slow machine does not say that.
 var ErrRefused = errors.New("refused")
 
-// ErrStranger is wrapped by the errors of probes whose certificate was not accepted, or who got
-// one that is not of the cluster.
+// ErrStranger is wrapped by the error of a probe if one side did not accept the other's
+// certificate.
 var ErrStranger = errors.New("another secret, or a wrong clock")
 
-// ErrLeaving is wrapped by the errors of probes that a node has answered which is about to end.
+// ErrLeaving is wrapped by the error of a probe if the node answered that it is about to end.
 var ErrLeaving = errors.New("the node is about to end")
 
 // Config is what Run needs. Zero times take the defaults.
 type Config struct {
 	Cluster Cluster
 	Prober  Prober // nil: nodes are not watched
-	// Follows returns why a node that answers does not follow what is decided; nil: it is not
-	// asked. Its error is the same as long as the reason is.
+	// Follows returns why a node that answers does not follow what the cluster decides. The text
+	// of its error stays the same as long as the reason does. Nil: nobody asks.
 	Follows func(ctx context.Context, node string) error
-	// Shutdowns are what nodes tell this one while it leads; nil: they tell nothing.
+	// Servers are asked during rollouts. Nil: no bundle arrives, and no request is counted.
+	Servers Servers
+	// Runs plans jobs and builds until its context ends. Nil: nobody does.
+	Runs func(context.Context) error
+	// CopyAhead has a node copy the data of an instance that a drain is about to move there, and reports
+	// whether it has. Nil: nothing is copied ahead.
+	CopyAhead func(ctx context.Context, ref api.Ref, to string) bool
+	// Shutdowns are the nodes that have told this one that they shut down. Default: none ever does.
 	Shutdowns *Shutdowns
 	Logger    *slog.Logger
 	Times     Times
@@ -77,10 +85,10 @@ type Times struct {
 	// ProbeEvery is the pause between two probes of a node, ProbeTimeout how long one waits.
 	ProbeEvery, ProbeTimeout time.Duration
 	// A node is down when its machine has refused connections for Refused, or has not answered
-	// for Silent. One that said that it would be back may refuse for Left.
+	// for Silent. A node that has left and said that it would be back may refuse for Left.
 	Refused, Silent, Left time.Duration
-	// Grace is how long after that its instances are replaced, and how long a leader that
-	// finds it down, for another gave it up, asks it itself before.
+	// Grace is how much later its instances are replaced. A new leader that finds the node down
+	// in the state probes it for as long before it replaces them.
 	Grace time.Duration
 }
 
@@ -98,7 +106,7 @@ func DefaultTimes() Times {
 // BatchSize is how many placements go into one command.
 const BatchSize = 1000
 
-// Pause before work that failed is tried again: after losing a race, on a full disk.
+// retryPause is the pause before failed work is tried again: after losing a race, on a full disk.
 const retryPause = time.Second
 
 // Run leads whenever this node is the leader, until ctx ends.
@@ -108,6 +116,9 @@ func Run(ctx context.Context, cfg Config) {
 	}
 	if cfg.Now == nil {
 		cfg.Now = time.Now
+	}
+	if cfg.Shutdowns == nil {
+		cfg.Shutdowns = NewShutdowns(func(func(string) bool) bool { return true }, cfg.Now)
 	}
 	for ctx.Err() == nil {
 		leading, changed := cfg.Cluster.Leadership()
@@ -121,8 +132,8 @@ func Run(ctx context.Context, cfg Config) {
 	}
 }
 
-// lead is one term of leadership, from the barrier to the moment that changed is
-// closed: whatever a leader does runs in this scope and ends with it.
+// lead is one term of leadership, from the barrier until changed is closed. Whatever a leader
+// does runs in this scope and ends with it.
 func lead(ctx context.Context, changed <-chan struct{}, cfg Config) {
 	ctx, cancel := context.WithCancel(ctx)
 	lost := make(chan struct{})
@@ -147,40 +158,30 @@ func lead(ctx context.Context, changed <-chan struct{}, cfg Config) {
 			return
 		}
 		cfg.Logger.Warn("leader's work failed, trying again", "error", err, "in", retryPause)
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
-		}
+		_ = pause(ctx, retryPause)
 	}
 }
 
-// work does everything at once until one thing fails or ctx ends.
+// work runs all of a leader's loops until one fails or ctx ends.
 func work(ctx context.Context, cfg Config, seen sightings) error {
-	ctx, cancel := context.WithCancelCause(ctx)
 	clock := newClock(cfg.Cluster.View(), cfg.Now)
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
-		if cfg.Prober != nil {
-			cancel(guarded(func() error { return watchNodes(ctx, cfg, clock) }))
-		}
-	}()
-	followed := make(chan struct{})
-	go func() {
-		defer close(followed)
-		if cfg.Follows != nil {
-			cancel(guarded(func() error { return watchFollowers(ctx, cfg) }))
-		}
-	}()
-	err := guarded(func() error { return reconcile(ctx, cfg, clock, seen) })
-	cancel(err)
-	<-watched
-	<-followed
-	return context.Cause(ctx)
+	all, ctx := errgroup.WithContext(ctx)
+	if cfg.Prober != nil {
+		all.Go(func() error { return guarded(func() error { return watchNodes(ctx, cfg, clock) }) })
+	}
+	if cfg.Runs != nil {
+		all.Go(func() error { return guarded(func() error { return cfg.Runs(ctx) }) })
+	}
+	if cfg.Follows != nil {
+		all.Go(func() error { return guarded(func() error { return watchFollowers(ctx, cfg) }) })
+	}
+	all.Go(func() error { return guarded(func() error { return reconcile(ctx, cfg, clock, seen) }) })
+	all.Go(func() error { return guarded(func() error { return runRollouts(ctx, cfg, clock) }) })
+	return all.Wait()
 }
 
-// guarded turns a panic into an error: a mistake in planning must not end the process
-// that serves requests, and then the next leader's, one after the other.
+// guarded turns a panic into an error. A mistake in planning must not end the process, which
+// serves requests, and then that of the next leader, and so on.
 func guarded(f func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -190,11 +191,10 @@ func guarded(f func() error) (err error) {
 	return f()
 }
 
-// clock tells the time for the deadlines that are in the state. They were written by
-// another leader's clock, perhaps. A time in the state that lies in the future proves
-// that this node's clock is behind that one: it counts from there, so that nothing
-// waits for a day because a clock is a day off. A clock that is ahead shortens nothing:
-// deadlines count from their [sightings].
+// clock tells the time for the deadlines in the state, which another leader's clock may have
+// written. A time in the state that lies in the future proves that this node's clock is behind
+// that one. Then the clock starts at that time, so that nothing waits for a day because a clock
+// is a day off. A clock that is ahead shortens nothing: deadlines count from their [sightings].
 type clock struct {
 	source func() time.Time
 	began  time.Time // has a monotonic reading
@@ -220,13 +220,6 @@ type leases struct {
 	now func() time.Time
 }
 
-// Ended implements schedule.Leases. The planner's time is that of deadlines, a lease is
-// counted on this node alone.
+// Ended implements schedule.Leases. The planner's time is that of deadlines; leases use only
+// this node's clock.
 func (l leases) Ended(node string, _ time.Time) bool { return l.LeaseEnded(node, l.now()) }
-
-// movedFrom reports whether the node that an instance still runs on, while it moves, is
-// lost, so that nothing is to be waited for there.
-func movedFrom(v *state.View, i *api.Instance) bool {
-	n, ok := v.Node(i.Previous.Node)
-	return !ok || !n.Reachable()
-}

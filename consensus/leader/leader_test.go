@@ -166,7 +166,7 @@ func (f *fakeCluster) Ping(ctx context.Context, node string) error {
 }
 
 func (f *fakeCluster) unplaced() (n int) {
-	for range f.View().Unplaced() {
+	for range f.View().InstancesOn("") {
 		n++
 	}
 	return n

@@ -6,29 +6,30 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/consensus/rollout"
 	"github.com/tenement-fleet/tenement/consensus/schedule"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
-// idlePause is how long after a plan that came to nothing the next one is made at the
-// earliest: instances that no node can take must not keep the leader busy with every report.
+// idlePause is the pause after an empty plan. Otherwise instances that no node can take would keep
+// the leader busy with every report.
 const idlePause = 50 * time.Millisecond
 
-// leasePause is how often it is looked whether a lease, or a machine's shutdown, has ended, while
-// one matters.
+// leasePause is how often the leader looks whether a lease, or a machine's shutdown, has ended,
+// while one matters.
 const leasePause = 250 * time.Millisecond
 
 // reconcile plans and places on every change and at every deadline, until something
 // fails or ctx ends.
 func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) error {
 	c := cfg.Cluster
+	ahead := &copiesAhead{copy: cfg.CopyAhead, ended: make(chan struct{}, 1)}
+	defer ahead.close()
 	for {
 		now := clock.now()
 		var off []string
 		v := seen.look(c.View(), now, cfg.Now())
 		v.shuttingDown, off = cfg.Shutdowns.look()
-		plan := schedule.Plan(v, now, leases{c, cfg.Now})
+		plan := ahead.filter(ctx, v, schedule.Plan(v, now, leases{c, cfg.Now}))
 		plan = append(plan, stayed(v.View, off)...)
 		for batch := range slices.Chunk(plan, BatchSize) {
 			if err := c.Place(ctx, batch); err != nil {
@@ -39,31 +40,25 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 			return err
 		}
 		cfg.Shutdowns.done(v.shuttingDown, off)
-		for _, step := range rollout.Plan(v.View, now) {
-			if err := c.Roll(ctx, step); err != nil {
-				return err
-			}
-		}
 		if at, ok := firstRetired(v.View); ok && !now.Before(at.Add(api.RetiredFor)) {
 			if err := c.EndRetired(ctx, now.Add(-api.RetiredFor)); err != nil {
 				return err
 			}
 		}
-		if len(plan) == 0 && stuck(v.View) {
+		if len(plan) == 0 && (len(ahead.all) > 0 || stuck(v.View)) {
 			if err := pause(ctx, idlePause); err != nil {
 				return err
 			}
 		}
-		if err := nextChange(ctx, v, clock, cfg.Shutdowns); err != nil {
+		if err := nextChange(ctx, v, clock, cfg.Shutdowns, ahead.ended); err != nil {
 			return err
 		}
 	}
 }
 
-// nextChange waits until another plan may come of it. What has changed since v, our own
-// placements included, has closed its channel already: the next round sees all of it at
-// once.
-func nextChange(ctx context.Context, v patientView, clock clock, off *Shutdowns) error {
+// nextChange waits until the plan could be another one. Any change since v, our own placements
+// included, has closed the channel of v already: the next round sees all changes at once.
+func nextChange(ctx context.Context, v patientView, clock clock, off *Shutdowns, copied <-chan struct{}) error {
 	var timer <-chan time.Time
 	now := clock.now()
 	at, ok := nextDeadline(v, now)
@@ -78,7 +73,9 @@ func nextChange(ctx context.Context, v patientView, clock clock, off *Shutdowns)
 		return nil
 	case <-timer:
 		return nil
-	case <-off.wait():
+	case <-copied:
+		return nil
+	case <-off.told:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -87,19 +84,15 @@ func nextChange(ctx context.Context, v patientView, clock clock, off *Shutdowns)
 
 func nextDeadline(v patientView, now time.Time) (time.Time, bool) {
 	place, some := schedule.NextDeadline(v, now)
-	roll, more := rollout.NextDeadline(v, now)
-	if !some || more && roll.Before(place) {
-		place, some = roll, more
-	}
 	if retired, ok := firstRetired(v.View); ok && (!some || retired.Add(api.RetiredFor).Before(place)) {
 		place, some = retired.Add(api.RetiredFor), true
 	}
 	return place, some
 }
 
-// stuck reports whether there is an instance that no node took, or none that can execute it.
+// stuck reports whether there is an instance that no node can take or execute.
 func stuck(v *state.View) bool {
-	for range v.Unplaced() {
+	for range v.InstancesOn("") {
 		return true
 	}
 	for i := range v.Unfit() {
@@ -110,8 +103,8 @@ func stuck(v *state.View) bool {
 	return false
 }
 
-// overdue reports whether a node is lost and has instances that wait for the end of its
-// lease: no change of the state will tell of that.
+// overdue reports whether a lost node has instances that wait for the end of its lease. No change
+// of the state will tell of that end.
 func overdue(v patientView, now time.Time) bool {
 	for n := range v.Nodes() {
 		lost := n.Status == api.NodeDown && !now.Before(n.Deadline) || n.Status == api.NodeLeft && n.Eligibility == api.EligibilityDraining
@@ -119,7 +112,7 @@ func overdue(v patientView, now time.Time) bool {
 			continue
 		}
 		for i := range v.InstancesOn(n.ID) {
-			if s, ok := v.Service(i.Service); ok && s.Disconnect() == api.DisconnectStop && !i.BoundToData(s) {
+			if s, ok := v.Service(i.Service); ok && s.Disconnect() == api.DisconnectStop && (!i.BoundToData(s) || v.ReplicaAt(i) != "") {
 				return true
 			}
 		}
@@ -127,7 +120,7 @@ func overdue(v patientView, now time.Time) bool {
 	return false
 }
 
-// firstRetired returns when the first of the instances was retired that still are.
+// firstRetired returns when the instance that has been retired longest was retired.
 func firstRetired(v *state.View) (first time.Time, ok bool) {
 	for i := range v.Retired() {
 		if !ok || i.RetiredAt.Before(first) {
@@ -137,10 +130,13 @@ func firstRetired(v *state.View) (first time.Time, ok bool) {
 	return first, ok
 }
 
-// endMoves ends the moves from nodes that were lost meanwhile.
+// endMoves ends moves whose previous node was lost meanwhile: nothing serves there any more.
 func endMoves(ctx context.Context, c Cluster, v *state.View) error {
 	for i := range v.Moving() {
-		if i.Previous == nil || !movedFrom(v, i) {
+		if i.Previous == nil {
+			continue
+		}
+		if n, ok := v.Node(i.Previous.Node); ok && n.Reachable() {
 			continue
 		}
 		if err := c.EndMove(ctx, state.EndMove{Ref: i.Ref(), Generation: i.Generation}); err != nil {
@@ -150,6 +146,7 @@ func endMoves(ctx context.Context, c Cluster, v *state.View) error {
 	return nil
 }
 
+// pause waits for d, or returns why ctx ended.
 func pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-time.After(d):

@@ -10,20 +10,20 @@ import (
 )
 
 const (
-	// shutdownSettle is how long nothing moves yet: whoever switches off one machine may be
+	// shutdownDelay is how long nothing moves at first: whoever switches off one machine may be
 	// about to switch off all.
-	shutdownSettle = 2 * time.Second
-	// shutdownSilence ends a shutdown of which nothing more is heard.
+	shutdownDelay = 2 * time.Second
+	// shutdownSilence ends a shutdown once the node has not repeated it for this long.
 	shutdownSilence = 20 * time.Second
 )
 
-// Shutdowns are the nodes whose machines are about to be off, as these say themselves, again
-// and again. Only the leader knows them: the next one is told as well.
+// Shutdowns are the nodes whose machines are about to be off. These nodes say so themselves, again
+// and again. Only the leader knows them; nodes tell the next leader as well.
 type Shutdowns struct {
 	// enough reports whether a majority of the cluster stays up without some nodes.
 	enough func(without func(node string) bool) bool
 	now    func() time.Time
-	told   chan struct{} // has room for one
+	told   chan struct{} // has room for one; receives after each Begin and End
 
 	mu    sync.Mutex
 	nodes map[string]*shutdown
@@ -35,14 +35,14 @@ type shutdown struct {
 	over         bool // the node has ended its programs
 }
 
-// NewShutdowns returns none. Enough reports whether a majority of the cluster stays up without
-// the nodes of which its argument says so.
+// NewShutdowns returns an empty set. enough reports whether a majority of the cluster stays up
+// without the nodes for which its argument returns true.
 func NewShutdowns(enough func(without func(node string) bool) bool, now func() time.Time) *Shutdowns {
 	return &Shutdowns{enough: enough, now: now, told: make(chan struct{}, 1), nodes: make(map[string]*shutdown)}
 }
 
-// Begin notes that a node's machine is about to be off, and reports whether it is worth the
-// node's while to go on running: instances are about to leave it, or just do.
+// Begin notes that a node's machine is about to be off. It reports whether the node should go on
+// running for a while, because instances are leaving it or are about to.
 func (s *Shutdowns) Begin(v *state.View, node string) bool {
 	defer s.tell()
 	s.mu.Lock()
@@ -57,8 +57,8 @@ func (s *Shutdowns) Begin(v *state.View, node string) bool {
 	return s.majority() && (!one.planned || departing(v, node))
 }
 
-// End notes that nothing runs on a node any more, and reports whether the leader has still to
-// see to what could not leave it.
+// End notes that nothing runs on a node any more. It reports whether the leader still has to deal
+// with the instances that could not leave the node.
 func (s *Shutdowns) End(node string) bool {
 	defer s.tell()
 	s.mu.Lock()
@@ -92,12 +92,9 @@ func departing(v *state.View, node string) bool {
 	return false
 }
 
-// look returns the nodes that are to be emptied now, and those that are off: what has not left
-// these in time waits for them.
+// look returns the nodes that are to be emptied now, and those that are off. Instances that have
+// not left the latter in time wait for them.
 func (s *Shutdowns) look() (empty, off []string) {
-	if s == nil {
-		return nil, nil
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now, enough := s.now(), s.majority()
@@ -105,18 +102,15 @@ func (s *Shutdowns) look() (empty, off []string) {
 		switch {
 		case one.over || now.Sub(one.heard) > shutdownSilence:
 			off = append(off, id)
-		case enough && now.Sub(one.began) >= shutdownSettle:
+		case enough && now.Sub(one.began) >= shutdownDelay:
 			empty = append(empty, id)
 		}
 	}
 	return empty, off
 }
 
-// done notes that the leader has seen to the nodes that look has returned.
+// done notes that the leader has dealt with the nodes that look returned.
 func (s *Shutdowns) done(empty, off []string) {
-	if s == nil {
-		return
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range empty {
@@ -129,25 +123,14 @@ func (s *Shutdowns) done(empty, off []string) {
 	}
 }
 
-// wait returns a channel that is ready when there may be something new; nil for never.
-func (s *Shutdowns) wait() <-chan struct{} {
-	if s == nil {
-		return nil
-	}
-	return s.told
-}
-
 func (s *Shutdowns) any() bool {
-	if s == nil {
-		return false
-	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.nodes) > 0
 }
 
-// stayed returns the placements that have instances wait for the node that has their data: it
-// went off before all of them had been copied.
+// stayed returns the placements that make instances wait for the node with their data, which went
+// off before all data had been copied.
 func stayed(v *state.View, off []string) (out []state.Placement) {
 	if len(off) == 0 {
 		return nil

@@ -102,7 +102,7 @@ func TestShutdownOfAll(t *testing.T) {
 		if !s.Begin(f.View(), "n2") {
 			t.Error("the first is not to wait")
 		}
-		time.Sleep(shutdownSettle / 2)
+		time.Sleep(shutdownDelay / 2)
 		if s.Begin(f.View(), "n3") || s.Begin(f.View(), "n2") {
 			t.Error("they are to wait")
 		}

@@ -10,28 +10,30 @@ import (
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
-// sightings is when this leader has found in the state that a node is down, in this term.
+// sightings say, by node, when this leader first saw in the state, in this term, that the node is
+// down.
 //
-// What the state says may be old: it was there before this leader was, or it was written
-// into the log by a leader that lost its followers, and committed when they were back. So
-// the node is asked again, for as long as it is due from when it was given up to when its
-// instances are replaced.
+// What the state says may be old: it is from before this leader's term, or a leader without
+// followers wrote it into the log, and it was committed when they were back. So this leader probes
+// the node again before it replaces the instances, for the same time that lay between the verdict
+// and the deadline.
 type sightings map[string]sighting
 
 type sighting struct {
-	since time.Time // the node's StatusSince: which time that it is down
+	since time.Time // the node's StatusSince, which tells one outage from the next
 	at    time.Time // by the leader's own clock
 }
 
-// patientView is a view in which the deadlines of nodes that are down count from their
-// sighting, and in which those are [schedule.ShuttingDown] whose machines are about to be off.
+// patientView is a view with two changes. The deadlines of nodes that are down count from their
+// sighting, and nodes whose machines are about to be off are [schedule.ShuttingDown].
 type patientView struct {
 	*state.View
 	deadlines    map[string]time.Time
 	shuttingDown []string
 }
 
-// look notes which nodes are down in v. Now is the time of deadlines, at the leader's own.
+// look notes which nodes are down in v. now is the time of deadlines, at that of the leader's own
+// clock.
 func (s sightings) look(v *state.View, now, at time.Time) patientView {
 	p := patientView{View: v}
 	for n := range v.Nodes() {

@@ -18,18 +18,18 @@ const (
 	answered outcome = iota
 	silent           // nothing came in time, or no way there
 	refused          // the machine says that nobody listens
-	unasked          // the question could not be put, for want of something here
+	unasked          // this node could not ask: it is short of something
 	leaving          // the node answers, and is about to end
-	strange          // whoever answers has another secret, or a clock is wrong
+	strange          // the certificate of one side was not accepted: another secret, or a wrong clock
 )
 
-// watch is what the leader knows of one node. It is a value that only its own methods
-// change, without a clock.
+// watch is what the leader knows of one node. Only its own methods change it, and they are given
+// the time.
 type watch struct {
 	times Times
 	// lost is when the node last answered, or began to be watched.
 	lost time.Time
-	// heard is when its machine last said anything, if only that nobody listens.
+	// heard is when its machine last answered anything, even if only that nobody listens.
 	heard time.Time
 	// refusing is when it began to refuse; zero unless every probe since was refused.
 	refusing time.Time
@@ -38,20 +38,20 @@ type watch struct {
 	strange  bool // so was the last probe
 }
 
-// minFailures is how many probes must have failed: the first one after a stall of our
-// own proves little.
+// minFailures is how many probes must have failed. The first one after a stall of this node proves
+// little.
 const minFailures = 2
 
-// stalled is how much later than planned a probe may end before the leader must
-// suspect itself: it did not run for a while, and so it is not the node that was silent.
+// stalled is the pause between two results after which the leader must suspect itself: it did not
+// run for a while, and the node may have been well.
 func (t Times) stalled() time.Duration { return t.ProbeTimeout + t.ProbeEvery + time.Second }
 
 func newWatch(times Times, now time.Time) watch {
 	return watch{times: times, lost: now, heard: now, last: now}
 }
 
-// saw notes the outcome of a probe that ended at now.
-func (w *watch) saw(o outcome, now time.Time) {
+// note notes the outcome of a probe that ended at now.
+func (w *watch) note(o outcome, now time.Time) {
 	if now.Sub(w.last) > w.times.stalled() {
 		w.lost, w.heard, w.refusing, w.failures = now, now, time.Time{}, 0
 	}
@@ -64,7 +64,7 @@ func (w *watch) saw(o outcome, now time.Time) {
 	case answered:
 		w.lost, w.refusing, w.failures = now, time.Time{}, 0
 		return
-	case unasked: // it may be as well as it was
+	case unasked: // nothing is known of the node
 		w.lost, w.refusing = now, time.Time{}
 		return
 	case silent, leaving, strange:
@@ -73,15 +73,15 @@ func (w *watch) saw(o outcome, now time.Time) {
 		if w.refusing.IsZero() {
 			w.refusing = now
 			if w.failures == 0 {
-				w.refusing = w.lost // it ended at some time since it last answered
+				w.refusing = w.lost // the process may have ended right after the last answer
 			}
 		}
 	}
 	w.failures++
 }
 
-// verdict returns why the node is down, and since when it has not answered; "" while it
-// is not. The reason is kept and read hours later: it tells what was.
+// verdict returns why the node is down, and since when it has not answered; "" while it is not
+// down. People read the reason hours later, so it is in the past tense.
 func (w *watch) verdict(left bool, now time.Time) (reason string, since time.Time) {
 	if w.failures < minFailures {
 		return "", time.Time{}
@@ -90,7 +90,7 @@ func (w *watch) verdict(left bool, now time.Time) (reason string, since time.Tim
 	switch {
 	case w.strange && away >= w.times.Silent:
 		return "has another secret than the cluster, or one clock is wrong: its log says what to do", w.lost
-	case left && quiet >= w.times.Silent: // it is the machine that is off
+	case left && quiet >= w.times.Silent: // the machine itself is off
 		return fmt.Sprintf("left, and its machine did not answer for %s", quiet.Round(100*time.Millisecond)), w.heard
 	case left && away < w.times.Left:
 		return "", time.Time{}
@@ -116,7 +116,7 @@ func watchNodes(ctx context.Context, cfg Config, clock clock) error {
 		v := cfg.Cluster.View()
 		for n := range v.Nodes() {
 			if n.ID == cfg.Cluster.ID() {
-				if err := returned(ctx, cfg, clock, n); err != nil {
+				if err := markSelfUp(ctx, cfg, clock, n); err != nil {
 					return err
 				}
 				continue
@@ -144,16 +144,15 @@ func watchNodes(ctx context.Context, cfg Config, clock clock) error {
 	}
 }
 
-// returned notes that the leader's own node is up, for those before it found it down.
-func returned(ctx context.Context, cfg Config, clock clock, n *api.Node) error {
+// markSelfUp notes that the leader's own node is up, if an earlier leader found it down.
+func markSelfUp(ctx context.Context, cfg Config, clock clock, n *api.Node) error {
 	if n.Reachable() {
 		return nil
 	}
 	return cfg.Cluster.SetNodeStatus(ctx, state.NodeStatus{ID: n.ID, Status: api.NodeUp, At: clock.now(), Since: n.StatusSince})
 }
 
-// nodesPause is how often it is looked for nodes that are new, at most: instances change
-// all the time.
+// nodesPause bounds how often the leader looks for new nodes: the state changes all the time.
 const nodesPause = 200 * time.Millisecond
 
 func nodesChange(ctx context.Context, v *state.View, c Cluster) error {
@@ -168,28 +167,28 @@ func nodesChange(ctx context.Context, v *state.View, c Cluster) error {
 	}
 }
 
-// watchNode probes one node and stores what becomes of it.
+// watchNode probes one node and stores its status.
 func watchNode(ctx context.Context, cfg Config, clock clock, id string) error {
 	now := time.Now()
 	w := newWatch(cfg.Times, now)
 	if previous, contact := cfg.Cluster.PreviousLeader(); previous == id && !contact.IsZero() && now.Sub(contact) < cfg.Times.Silent {
-		// It led until a moment ago, and this node has heard of it as often as a leader
-		// would have: there is no need to begin anew.
+		// It led until a moment ago, and this node heard from it as often as a leader would
+		// have. So the watch can begin at the last contact.
 		w.lost, w.heard = contact, contact
 	}
 	tick := time.NewTicker(cfg.Times.ProbeEvery)
 	defer tick.Stop()
 	for {
-		// The node as it was before the question: an answer is older than what the node has
-		// said meanwhile, that it leaves for instance.
+		// The node is read before it is asked. The answer is older than what the node says
+		// meanwhile, for instance that it leaves.
 		asked, known := cfg.Cluster.View().Node(id)
 		o := probe(ctx, cfg, id)
 		if ctx.Err() != nil {
 			return nil
 		}
-		w.saw(o, time.Now())
+		w.note(o, time.Now())
 		if known && o != unasked {
-			if err := judge(ctx, cfg, clock, asked, &w); err != nil {
+			if err := storeStatus(ctx, cfg, clock, asked, &w); err != nil {
 				return err
 			}
 		}
@@ -220,9 +219,9 @@ func probe(ctx context.Context, cfg Config, id string) outcome {
 	}
 }
 
-// judge stores the node's status if it is not that of n any more, which is what was known
-// when the last probe began; what has been stored since then stays.
-func judge(ctx context.Context, cfg Config, clock clock, n *api.Node, w *watch) error {
+// storeStatus stores the node's status if it is not that of n any more. n is the node as it was
+// when the last probe began; a status that was stored since then stays.
+func storeStatus(ctx context.Context, cfg Config, clock clock, n *api.Node, w *watch) error {
 	now := clock.now()
 	status := state.NodeStatus{ID: n.ID, At: now, Since: n.StatusSince}
 	reason, since := w.verdict(n.Status == api.NodeLeft, time.Now())
@@ -231,7 +230,7 @@ func judge(ctx context.Context, cfg Config, clock clock, n *api.Node, w *watch) 
 		status.Status = api.NodeUp
 	case reason != "" && n.Status != api.NodeDown:
 		status.Status, status.Reason = api.NodeDown, reason
-		// What the verdict took is part of the patience that instances are due.
+		// The time until the verdict is part of the grace.
 		status.Deadline = now.Add(cfg.Times.Grace)
 		if passed := time.Since(since) - cfg.Times.Refused; passed > 0 && !w.refusing.IsZero() {
 			status.Deadline = now.Add(max(0, cfg.Times.Grace-passed))

@@ -1,349 +1,341 @@
 package rollout_test
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
-
-	"pgregory.net/rapid"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/rollout"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
 
-var epoch = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-
-// world is the real state, a leader that plans rollouts in it, and servers that do as they
-// are told at once. A program whose command begins with bad fails.
-type world struct {
-	t     rapid.TB
-	s     *state.Store
-	now   time.Time
-	steps []string // what the leader did
-	down  map[string]bool
-}
-
-func newWorld(t rapid.TB, instances ...api.Instance) *world {
-	w := &world{t: t, s: state.New(), now: epoch, down: map[string]bool{}}
-	for _, id := range []string{"n1", "n2", "n3"} {
-		w.do(state.Command{DescribeNode: &state.DescribeNode{Node: api.Node{ID: id, Name: id, StateVersion: state.StateVersion}}})
+func TestOneATenthTheRestAndTheSleepers(t *testing.T) {
+	w := newWorld(t, slices.Concat(running(21), sleeping("a", "b", "c", "d", "e"))...)
+	w.deploy("v2")
+	etag := w.service().Revision
+	if took := w.roll(); took != 3*trial {
+		t.Errorf("took %s, want three trials", took)
 	}
-	w.put("v1")
-	for n, i := range instances {
-		i.Service = "app"
-		i.SetDefaults()
-		w.do(state.Command{PutInstance: &state.PutInstance{Instance: i}})
-		w.do(state.Command{Place: &state.Place{Placements: []state.Placement{{Ref: i.Ref(), Node: fmt.Sprintf("n%d", n%3+1), Generation: 1}}}})
-	}
-	w.serve()
-	return w
-}
-
-func running(n int) (out []api.Instance) {
-	for i := range n {
-		out = append(out, api.Instance{ID: fmt.Sprintf("%02d", i)})
-	}
-	return out
-}
-
-func (w *world) do(c state.Command) state.Result {
-	w.t.Helper()
-	c.Time = w.now
-	b, err := c.Encode()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-	res, err := w.s.Apply(state.Entry(b))
-	if err != nil || res[0][0].Err != nil {
-		w.t.Fatal(err, res)
-	}
-	return res[0][0]
-}
-
-func (w *world) put(command string, edit ...func(*api.Service)) *api.Service {
-	w.t.Helper()
-	s := api.Service{Name: "app", Command: command}
-	s.SetDefaults()
-	for _, e := range edit {
-		e(&s)
-	}
-	return w.do(state.Command{PutService: &state.PutService{Service: s, Rollout: true}}).Object.(*api.Service) //nolint:forcetypeassert // it panics
-}
-
-// serve has every server do what the state says.
-func (w *world) serve() {
-	v := w.s.View()
-	for i := range v.Instances("") {
-		svc, _ := v.ServiceOf(i)
-		o := api.Observed{Generation: i.Generation, ServiceRevision: svc.Revision, Desired: i.Desired, Since: w.now}
-		was := i.Observed
-		switch {
-		case i.Node == "" || w.down[i.Node]:
-			continue
-		case i.Desired != api.DesiredRunning && was == nil:
-			o.State, o.ServiceRevision = map[api.Desired]api.State{api.DesiredAsleep: api.StateAsleep, api.DesiredStopped: api.StateStopped}[i.Desired], 0
-		case was != nil && was.State == api.StateStopped, was != nil && was.State == api.StateAsleep && i.ServiceRevision <= was.ServiceRevision:
-			continue
-		case strings.HasPrefix(svc.Command, "bad"):
-			o.State, o.Reason = api.StateFailed, "ended with exit code 1"
-		default:
-			o.State, o.Healthy = api.StateRunning, true
-		}
-		w.do(state.Command{Report: &state.Report{Node: i.Node, Reports: []api.Report{{Ref: i.Ref(), Observed: o}}}})
-	}
-}
-
-// roll plans and does until nothing is left to do, and returns how long that took.
-func (w *world) roll() time.Duration {
-	w.t.Helper()
-	began := w.now
-	for range 200 {
-		w.serve()
-		plan := rollout.Plan(w.s.View(), w.now)
-		for n := range plan {
-			step := plan[n]
-			w.steps = append(w.steps, strings.TrimSpace(fmt.Sprintf("%s next=%v back=%v", step.State, step.Next, step.Back)))
-			w.do(state.Command{Roll: &step})
-		}
-		if len(plan) > 0 {
-			continue
-		}
-		next, ok := rollout.NextDeadline(w.s.View(), w.now)
-		if !ok {
-			return w.now.Sub(began)
-		}
-		w.now = next
-	}
-	w.t.Fatalf("no end: %v", w.steps)
-	return 0
-}
-
-func (w *world) service() *api.Service {
-	s, _ := w.s.View().Service("app")
-	return s
-}
-
-// runs counts the instances by the command that they are to run.
-func (w *world) runs() map[string]int {
-	out := map[string]int{}
-	v := w.s.View()
-	for i := range v.Instances("") {
-		s, _ := v.ServiceOf(i)
-		out[s.Command]++
-	}
-	return out
-}
-
-func (w *world) want(commands map[string]int, steps ...string) {
-	w.t.Helper()
-	if got := w.runs(); fmt.Sprint(got) != fmt.Sprint(commands) {
-		w.t.Errorf("got %v, want %v", got, commands)
-	}
-	if !slices.Equal(w.steps, steps) {
-		w.t.Errorf("got steps\n%s\nwant\n%s", strings.Join(w.steps, "\n"), strings.Join(steps, "\n"))
-	}
-	w.steps = nil
-}
-
-func TestOneThenATenthAtATime(t *testing.T) {
-	w := newWorld(t, running(21)...)
-	w.put("v2")
-	if took := w.roll(); took != rollout.Trial {
-		t.Errorf("took %s, want the trial of the first one", took)
-	}
-	w.want(map[string]int{"v2": 21},
-		"rolling next=[00] back=[]", "rolling next=[] back=[]", "rolling next=[01 02 03] back=[]", "rolling next=[04 05 06] back=[]",
-		"rolling next=[07 08 09] back=[]", "rolling next=[10 11 12] back=[]", "rolling next=[13 14 15] back=[]",
-		"rolling next=[16 17 18] back=[]", "rolling next=[19 20] back=[]", "next=[] back=[]")
-	if r := w.service().Rollout; r != nil {
-		t.Errorf("a rollout is left: %+v", r)
-	}
-}
-
-// A single instance has nobody to protect: its rollout ends when it works.
-func TestAlone(t *testing.T) {
-	w := newWorld(t, running(1)...)
-	w.put("v2")
-	if took := w.roll(); took != 0 {
-		t.Errorf("took %s", took)
-	}
-	w.want(map[string]int{"v2": 1}, "rolling next=[00] back=[]", "next=[] back=[]")
-}
-
-func TestFirstFailureHaltsAndGoesBack(t *testing.T) {
-	w := newWorld(t, append(running(3), api.Instance{ID: "sleeper", Desired: api.DesiredAsleep})...)
-	s := w.put("bad")
-	w.roll()
-	w.want(map[string]int{"v1": 4}, "rolling next=[00] back=[]", "halted next=[] back=[00]")
-	r := w.service().Rollout
-	if r == nil || r.State != api.RolloutHalted || r.Reason != "app:00 failed: ended with exit code 1" || r.Updated != 0 || r.Total != 3 {
-		t.Fatalf("got %+v", r)
-	}
-	if w.service().Revision != s.Revision {
+	w.want(versions{"v2": 26}, "one [00], trial, tenth [01 02], trial, rest [03 04 05], rest [06 07 08], rest [09 10 11], "+
+		"rest [12 13 14], rest [15 16 17], rest [18 19 20], trial, sleepers [a b c d], sleepers [e], done")
+	w.wantEntry(api.HistoryPromoted, "26 of 26 instances work with it")
+	if w.service().Revision != etag {
 		t.Error("the rollout has changed the service's revision, by which users make sure of what they replace")
 	}
-	w.put("bad") // somebody tries once more
-	w.roll()
-	w.want(map[string]int{"v1": 4}, "rolling next=[00] back=[]", "halted next=[] back=[00]")
-
-	w.put("v2")
-	w.roll()
-	w.want(map[string]int{"v2": 4}, "rolling next=[00] back=[]", "rolling next=[] back=[]",
-		"rolling next=[01] back=[]", "rolling next=[02] back=[]", "next=[] back=[]")
 }
 
-// To declare what was there before ends a rollout, halted or not.
-func TestBackToTheOldService(t *testing.T) {
-	w := newWorld(t, running(3)...)
-	w.put("bad")
+// When all sleep, even a lazy rollout wakes one: a customer's request should not be the test.
+func TestLazy(t *testing.T) {
+	w := newWorld(t, sleeping("a", "b", "c")...)
+	w.change(api.ServiceChange{Bundle: w.push("v2"), Lazy: true})
 	w.roll()
-	if s := w.put("v1"); s.Rollout != nil {
-		t.Errorf("nobody runs anything else, and there is a rollout: %+v", s.Rollout)
-	}
-	w.steps = nil
+	w.want(versions{"v2": 3}, "one [a], trial, done")
+	w.wantEntry(api.HistoryPromoted, "2 asleep")
+	w.put(func(s *api.Service) { s.RolloutRules = &api.RolloutRules{Lazy: true, Trial: new(api.Duration(0))} })
+	w.deploy("v3")
+	w.roll()
+	w.want(versions{"v3": 3}, "one [a], done")
+}
 
-	w.put("v2")
-	for range 2 {
-		for _, step := range rollout.Plan(w.s.View(), w.now) {
-			w.do(state.Command{Roll: &step})
+func TestFirstFailureGoesBack(t *testing.T) {
+	w := newWorld(t, running(100)...)
+	good := w.service().Program()
+	w.deploy("bad")
+	w.roll()
+	w.want(versions{"v1": 100}, "one [00], undo, done")
+	w.wantEntry(api.HistoryWentBack, "app:00 failed: ended with exit code 1")
+	if s := w.service(); s.Program() != good || s.Rollout != nil {
+		t.Errorf("got %+v", s)
+	}
+	w.change(api.ServiceChange{Env: map[string]string{"A": "1"}})
+	if got := w.service().Bundle; got != "v1" {
+		t.Errorf("a new variable has brought back %s", got)
+	}
+}
+
+// The failure of a canary must not pass for one of the promoted revision, whose failure would let the
+// next revision skip its trial and its way back.
+func TestDeployWhileGoingBack(t *testing.T) {
+	w := newWorld(t, running(1)...)
+	w.deploy("bad")
+	w.rollUntil(func(*api.Rollout) bool { return w.instance("00").State() == api.StateFailed })
+	w.step()
+	w.deploy("bad2")
+	w.step()
+	w.roll()
+	w.wantRuns(versions{"v1": 1})
+}
+
+func TestTenantsWithDataStay(t *testing.T) {
+	w := newWorld(t, running(4)...)
+	w.scale(2)
+	w.deploy("v2-02")
+	w.roll()
+	w.wantRuns(versions{"v2-02": 2, "v1": 4})
+	if r := w.service().Rollout; r.State != api.RolloutHalted || r.Updated != 2 {
+		t.Fatalf("got %+v", r)
+	}
+	w.do(steer(api.ActionResume))
+	w.roll()
+	w.want(versions{"v2-02": 2, "v1": 4}, "trial, rest [02], halted back [02]")
+
+	w.deploy("bad") // its canary gets back what its data work with
+	w.roll()
+	w.want(versions{"v2-02": 2, "v1": 4}, "one [00], halted back [00]")
+	w.do(steer(api.ActionAbort))
+	w.roll()
+	w.want(versions{"v1": 6}, "done")
+}
+
+// The only tenant that works with a halted revision keeps it when the next one fails.
+func TestOnlyStayerKeepsItsRevision(t *testing.T) {
+	w := newWorld(t, running(2)...)
+	w.deploy("v2-01")
+	w.roll()
+	w.deploy("bad")
+	w.roll()
+	w.wantRuns(versions{"v2-01": 1, "v1": 1})
+}
+
+func TestFleetStartsNewShiftsWeightAndStopsOld(t *testing.T) {
+	w := newWorld(t)
+	w.put(func(s *api.Service) { s.MaxInstances = 3 })
+	w.scale(3)
+	w.deploy("v2")
+	w.rollUntil(func(*api.Rollout) bool { return w.instance("f-new0") != nil })
+	if got := w.instance("f-new0").EffectiveWeight(); got != 0 {
+		t.Errorf("a spare begins with weight %d", got)
+	}
+	w.roll()
+	w.want(versions{"v2": 3}, "one spares [{f 0}], shift [f-new0], trial, tenth [f-0], tenth [f-1], trial, rest [f-2], trial, drain [f-new0], done")
+
+	w.deploy("bad") // reaches no member
+	w.roll()
+	w.want(versions{"v2": 3}, "one spares [{f 0}], undo")
+
+	w.deploy("v3-f-2") // a stateless fleet goes back whole
+	w.roll()
+	w.wantRuns(versions{"v2": 3})
+	w.wantEntry(api.HistoryWentBack, "app:f-2 failed")
+}
+
+func TestFleetWithoutSpares(t *testing.T) {
+	w := newWorld(t)
+	w.scale(1)
+	w.noRoom = true
+	w.deploy("v2")
+	w.roll()
+	w.want(versions{"v2": 1}, "one spares [{f 0}], one [f-0], trial, done")
+
+	w.noRoom = false
+	w.put(func(s *api.Service) { s.OnDisconnect = api.DisconnectStop }) // it must never run twice
+	w.deploy("v3")
+	w.roll()
+	w.want(versions{"v3": 1}, "one [f-0], trial, done")
+}
+
+func TestTrialWantsUnbrokenHealth(t *testing.T) {
+	for as, want := range map[api.State]time.Duration{
+		api.StateDegraded: trial, api.StateBackoff: trial, api.StateStopping: trial / 2, api.StateStarting: trial / 2,
+	} {
+		w := newWorld(t, running(1)...)
+		w.deploy("v2")
+		w.rollToTrial(api.PhaseOne)
+		w.now = w.now.Add(trial / 2)
+		w.report("00", as)
+		w.step()
+		if took := w.roll(); took != want {
+			t.Errorf("%s in the middle of its trial: %s more, want %s", as, took, want)
 		}
-		w.serve()
 	}
-	if got := w.runs(); got["v2"] != 1 {
-		t.Fatalf("got %v", got)
-	}
-	w.put("v1")
-	if took := w.roll(); took != 0 {
-		t.Errorf("to go back took %s", took)
-	}
-	w.want(map[string]int{"v1": 3}, "rolling next=[00] back=[]", "next=[] back=[]")
 }
 
-// A service that is changed during its rollout: who has the revision that was given up gets
-// the new one first, and nobody wakes with it.
+func TestCanaryThatStaysDegradedGoesBack(t *testing.T) {
+	w := newWorld(t, running(2)...)
+	w.deploy("v2")
+	w.rollToTrial(api.PhaseOne)
+	w.report("00", api.StateDegraded)
+	w.hangs["00"] = true
+	w.roll()
+	w.want(versions{"v1": 2}, "undo, done")
+}
+
+func TestGuard(t *testing.T) {
+	for name, c := range map[string]struct {
+		rules     *api.RolloutRules
+		old, next api.Answers // of each of two servers
+		want      string
+	}{
+		"five points more": {nil, api.Answers{Total: 100, Failed: 3}, api.Answers{Total: 25, Failed: 2}, "v1"},
+		"four points more": {nil, api.Answers{Total: 100, Failed: 4}, api.Answers{Total: 25, Failed: 2}, "v2"},
+		"too few requests": {nil, api.Answers{Total: 100}, api.Answers{Total: 24, Failed: 24}, "v2"},
+		"no old requests":  {nil, api.Answers{}, api.Answers{Total: 25, Failed: 2}, "v1"},
+		"turned off":       {&api.RolloutRules{Guard: new(0)}, api.Answers{}, api.Answers{Total: 99, Failed: 99}, "v2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, running(3)...)
+			w.put(func(s *api.Service) { s.RolloutRules = c.rules })
+			old := w.service().Program()
+			w.deploy("v2")
+			w.rollToTrial(api.PhaseTenth)
+			counts := rollout.Server{Answers: map[uint64]api.Answers{old: c.old, w.service().Program(): c.next}}
+			w.facts.Servers["n1"], w.facts.Servers["n2"] = counts, counts
+			w.roll()
+			w.wantRuns(versions{c.want: 3})
+		})
+	}
+}
+
+func TestFetch(t *testing.T) {
+	start := func(node, failure string) *world {
+		w := newWorld(t, running(2)...) // none on n3
+		w.facts.Servers[node] = rollout.Server{Failure: failure, FailingSince: w.now}
+		w.deploy("v2")
+		if step := w.plan(); step != nil {
+			t.Errorf("before %s has the bundle: %+v", node, step)
+		}
+		return w
+	}
+	w := start("n2", "disk full")
+	w.roll()
+	w.want(versions{"v1": 2}, "undo")
+	w.wantEntry(api.HistoryWentBack, "server n2 can't fetch bundle v2: disk full")
+
+	w = start("n2", "")
+	w.roll()
+	w.wantEntry(api.HistoryWentBack, "has not arrived within 5m")
+
+	w = start("n2", "connection refused")
+	w.setNode("n2", api.NodeDown)
+	w.roll()
+	w.want(versions{"v2": 2}, "one [00], trial, done")
+	w.wantEntry(api.HistoryPromoted, ":01, may still run the former revision")
+
+	w = start("n3", "disk full")
+	w.roll()
+	w.wantRuns(versions{"v2": 2})
+}
+
+func TestBuildHasAnEnd(t *testing.T) {
+	w := newWorld(t, running(1)...)
+	w.put(func(s *api.Service) { s.Build = "make" })
+	w.roll()
+	w.want(versions{"v1": 1}, "undo")
+	w.wantEntry(api.HistoryWentBack, "the build has not ended")
+}
+
+func TestPauseAndPromote(t *testing.T) {
+	w := newWorld(t, running(5)...)
+	w.deploy("v2")
+	if err := w.try(steer(api.ActionPromote)).Err; api.CodeOf(err) != api.CodeConflict {
+		t.Errorf("promoted before the fetch: %v", err)
+	}
+	w.rollToTrial(api.PhaseOne)
+	w.now = w.now.Add(trial)
+	planned := w.plan()
+	w.do(steer(api.ActionPause))
+	w.do(state.Command{Roll: planned}) // the leader had not seen the pause
+	w.now = w.now.Add(24 * time.Hour)
+	w.roll()
+	w.want(versions{"v2": 1, "v1": 4}, "")
+	w.do(steer(api.ActionResume))
+	w.rollToTrial(api.PhaseTenth)
+	w.do(steer(api.ActionPromote))
+	w.roll()
+	w.want(versions{"v2": 5}, "done")
+
+	w.deploy("v3")
+	w.rollToTrial(api.PhaseOne)
+	w.do(steer(api.ActionPause))
+	w.report("00", api.StateFailed)
+	w.step()
+	w.want(versions{"v2": 5}, "undo")
+}
+
+// A new leader counts from when it took over: the cluster may have been down for a day.
+func TestNewLeaderIsPatient(t *testing.T) {
+	w := newWorld(t, running(1)...)
+	w.deploy("v2")
+	w.step()
+	w.step()
+	w.now = w.now.Add(24 * time.Hour)
+	w.facts.StepSeen = w.now
+	if step := w.plan(); step != nil {
+		t.Errorf("got %+v", step)
+	}
+}
+
+// Who runs the revision that was given up gets the new one first.
 func TestSuperseded(t *testing.T) {
+	w := newWorld(t, running(2)...)
+	w.setNode("n1", api.NodeDown)
+	w.deploy("v2")
+	w.rollToTrial(api.PhaseOne)
+	w.setNode("n1", api.NodeUp)
+	w.deploy("v3")
+	w.wantRuns(versions{"v1": 1, "v2": 1})
+	w.roll()
+	w.want(versions{"v3": 2}, "one [01], trial, tenth [00], trial, done")
+}
+
+func TestDeclaringTheFormerSettingsGoesBack(t *testing.T) {
 	w := newWorld(t, running(3)...)
-	w.put("v2")
-	for _, step := range rollout.Plan(w.s.View(), w.now) {
-		step.Next = []string{"02"}
-		w.do(state.Command{Roll: &step})
-	}
-	w.serve()
-	w.put("v3")
-	if got := w.runs(); got["v1"] != 2 || got["v2"] != 1 {
-		t.Fatalf("before the next step: %v", got)
-	}
+	w.deploy("v2")
+	w.rollToTrial(api.PhaseTenth)
+	w.deploy("v1")
 	w.roll()
-	w.want(map[string]int{"v3": 3}, "rolling next=[02] back=[]", "rolling next=[] back=[]",
-		"rolling next=[00] back=[]", "rolling next=[01] back=[]", "next=[] back=[]")
+	w.want(versions{"v1": 3}, "done")
 }
 
-// When all sleep, one is woken to try; a customer's request should not be the test.
-func TestAllAsleep(t *testing.T) {
-	asleep := []api.Instance{{ID: "a", Desired: api.DesiredAsleep}, {ID: "b", Desired: api.DesiredAsleep}, {ID: "c", Desired: api.DesiredStopped}}
-	w := newWorld(t, asleep...)
-	w.put("bad")
-	w.roll()
-	w.want(map[string]int{"v1": 3}, "rolling next=[a] back=[]", "halted next=[] back=[a]")
-	w.put("v2")
-	if took := w.roll(); took != rollout.Trial {
-		t.Errorf("took %s", took)
-	}
-	w.want(map[string]int{"v2": 3}, "rolling next=[a] back=[]", "rolling next=[] back=[]", "next=[] back=[]")
-}
-
-// Where nothing works there is nothing to lose: all get the new service at once, and the
-// rollout tells whether it helped.
+// Where nothing works there is nothing to lose: all get the new revision at once.
 func TestNothingWorked(t *testing.T) {
 	w := newWorld(t)
-	w.put("bad")
-	w.do(state.Command{PutFleet: &state.PutFleet{Fleet: api.Fleet{Service: "app", Name: "f", Replicas: 3}}})
-	for n := range 3 {
-		w.do(state.Command{Place: &state.Place{Placements: []state.Placement{{Ref: api.Ref{Service: "app", ID: fmt.Sprintf("f-%d", n)}, Node: "n1", Generation: 1}}}})
-	}
-	w.serve()
-	w.put("bad2")
+	w.deploy("bad")
 	w.roll()
-	w.want(map[string]int{"bad2": 3}, "halted next=[] back=[]")
-	w.put("v2")
+	w.scale(3)
+	w.deploy("bad2")
 	w.roll()
-	w.want(map[string]int{"v2": 3}, "next=[] back=[]")
+	w.wantRuns(versions{"bad2": 3})
+	w.wantEntry(api.HistoryHalted, "app:f-0 failed")
+	w.deploy("v2")
+	w.roll()
+	w.want(versions{"v2": 3}, "trial, done")
 }
 
-// What applies at once needs no rollout, and reaches those that run an older program.
 func TestOtherChangesApplyAtOnce(t *testing.T) {
 	w := newWorld(t, running(3)...)
-	idle := func(s *api.Service) { s.IdleTimeout, s.Health = api.Seconds(7), "/new" }
-	if s := w.put("v1", func(s *api.Service) { s.Health = "/old" }); s.Rollout != nil {
-		t.Errorf("got a rollout: %+v", s.Rollout)
+	first := w.service().Program()
+	w.put(func(s *api.Service) { s.Health = "/old" })
+	if s := w.service(); s.Rollout != nil || s.Program() != first {
+		t.Errorf("a health path counts as a revision: %+v", s)
 	}
-	w.put("bad")
-	w.roll()
-	w.put("bad", idle)
-	v := w.s.View()
-	for i := range v.Instances("") {
-		if s, _ := v.ServiceOf(i); s.Command != "v1" || s.IdleTimeout != api.Seconds(7) || s.Health != "/old" {
-			t.Errorf("%s runs %s with idle_timeout %s and health %q", i.Ref(), s.Command, s.IdleTimeout, s.Health)
-		}
+	w.deploy("v2")
+	w.put(func(s *api.Service) { s.IdleTimeout, s.Health = api.Seconds(7), "/new" })
+	if s, _ := w.s.View().ServiceOf(w.instance("00")); s.Bundle != "v1" || s.IdleTimeout != api.Seconds(7) || s.Health != "/old" {
+		t.Errorf("got %+v", s)
 	}
 }
 
-// A server that dies during a rollout holds nothing up.
-func TestServerDies(t *testing.T) {
-	w := newWorld(t, running(6)...)
-	w.put("v2")
-	for _, step := range rollout.Plan(w.s.View(), w.now) {
-		w.do(state.Command{Roll: &step})
-	}
-	w.down["n1"] = true // with the first one
-	w.do(state.Command{NodeStatus: &state.NodeStatus{ID: "n1", Status: api.NodeDown, At: w.now}})
+func TestServerOfTheCanaryDies(t *testing.T) {
+	w := newWorld(t, running(3)...)
+	w.deploy("v2")
+	w.rollToTrial(api.PhaseOne)
+	w.setNode("n1", api.NodeDown)
 	w.roll()
-	if got := w.runs(); got["v2"] != 6 || w.service().Rollout != nil {
-		t.Errorf("got %v, %+v", got, w.service().Rollout)
-	}
+	w.want(versions{"v2": 3}, "one [01], trial, tenth [02], trial, done")
 }
 
-// Whatever users change, and whenever another leader takes over, a rollout ends; nobody
-// runs a program that is known to fail where there is one that works; and no more than a
-// tenth are disturbed at a time.
-func TestEnds(t *testing.T) {
-	rapid.Check(t, func(t *rapid.T) {
-		var all []api.Instance
-		for n := range rapid.IntRange(1, 12).Draw(t, "instances") {
-			all = append(all, api.Instance{ID: fmt.Sprintf("%02d", n), Desired: rapid.SampledFrom([]api.Desired{"", "", api.DesiredAsleep, api.DesiredStopped}).Draw(t, "desired")})
-		}
-		w := newWorld(t, all...)
-		for range rapid.IntRange(1, 5).Draw(t, "changes") {
-			w.put(rapid.SampledFrom([]string{"v1", "v2", "v3", "bad1", "bad2"}).Draw(t, "command"))
-			for range rapid.IntRange(0, 6).Draw(t, "steps before the next") {
-				for _, step := range rollout.Plan(w.s.View(), w.now) {
-					if len(step.Next) > max(1, (len(all)+9)/10) {
-						t.Fatalf("%d at once", len(step.Next))
-					}
-					w.do(state.Command{Roll: &step})
-				}
-				if rapid.Bool().Draw(t, "serve") {
-					w.serve()
-				}
-				w.now = w.now.Add(time.Duration(rapid.IntRange(0, 11).Draw(t, "pause")) * time.Second)
-			}
-		}
-		w.roll()
-		s, v := w.service(), w.s.View()
-		if bad := strings.HasPrefix(s.Command, "bad"); !bad && s.Rollout != nil {
-			t.Fatalf("a good service is not promoted: %+v", s.Rollout)
-		}
-		for i := range v.Instances("") {
-			svc, _ := v.ServiceOf(i)
-			if s.Rollout == nil && svc != s {
-				t.Fatalf("%s runs another service than the promoted one", i.Ref())
-			}
-			if strings.HasPrefix(svc.Command, "bad") && s.Rollout != nil && s.Rollout.Promoted != s.Rollout.Revision {
-				t.Fatalf("%s runs %s: %+v", i.Ref(), svc.Command, s.Rollout)
-			}
-		}
-	})
+func TestInstanceWithItsOwnBundle(t *testing.T) {
+	w := newWorld(t, running(1)...)
+	w.deployOne("next", "v2")
+	w.change(api.ServiceChange{Env: map[string]string{"A": "1"}})
+	w.roll()
+	w.want(versions{"v1": 1, "v2": 1}, "one [00], trial, done")
+	w.deploy("bad")
+	w.roll()
+	w.wantRuns(versions{"v1": 1, "v2": 1})
+	w.deploy("v3")
+	w.roll()
+	w.wantRuns(versions{"v3": 2})
 }

@@ -11,19 +11,19 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// explanation collects, while a plan is made, why it becomes what it does. All its
-// methods do nothing on nil, so that Plan and Explain run the same code.
+// explanation collects the reasons of a plan while it is made. The planner has none for Plan, so
+// that Plan and Explain run the same code.
 type explanation struct {
 	decisions []api.Decision
-	asked     map[api.Ref]bool // told about even if they stay
+	asked     map[api.Ref]bool // instances that are explained even if they stay
+	ports     map[nodePort]int // see [planner.portClash]
 }
 
-// Explain says what [Plan] would do, and why: for every instance that it would place,
-// every one that it can't, and every one that it leaves somewhere for now although
-// something is wrong there; and for those that the request is about. What the request
-// holds is taken as if it were put first. To drain a node in the request plans all moves
-// off all draining nodes, otherwise only the next ones are. Fails with a
-// [api.FieldErrors], or an [api.Error] for a service or node that does not exist.
+// Explain says what [Plan] would do, and why. It tells of every instance that Plan would place,
+// that it can't place, or that it leaves for now although something is wrong there, and of those
+// that the request is about. It plans as if the objects of the request had been put. If the
+// request drains a node, it plans all moves off all draining nodes, otherwise only the next ones.
+// It fails with a [api.FieldErrors], or an [api.Error] for a service or node that does not exist.
 func Explain(v View, now time.Time, leases Leases, r api.PlanRequest) (api.PlanResult, error) {
 	o, err := supposing(v, r)
 	if err != nil {
@@ -41,8 +41,12 @@ func Explain(v View, now time.Time, leases Leases, r api.PlanRequest) (api.PlanR
 
 func (e *explanation) add(d api.Decision) { e.decisions = append(e.decisions, d) }
 
-// explainStay tells of an instance that stays for now although something is wrong, and
-// of one that was asked for.
+// explain tells of an item that gets a node, or none with "", and how that was chosen.
+func (p *planner) explain(b *batch, it item, node, how string, excluded []api.Exclusion) {
+	p.why.add(api.Decision{Ref: it.Ref(), From: it.Node, Node: node, Reason: p.cause(b, it) + ": " + how, Excluded: excluded})
+}
+
+// explainStay tells of an instance that stays, if something is wrong or the request is about it.
 func (p *planner) explainStay(g *group, i *api.Instance, f fate, at int32) {
 	if p.why == nil || f == stays && !p.why.asked[i.Ref()] {
 		return
@@ -76,6 +80,7 @@ func (p *planner) explainStay(g *group, i *api.Instance, f fate, at int32) {
 				break
 			}
 		}
+		reason += p.portClash(g.service, i)
 		for _, id := range slices.Sorted(maps.Keys(i.Unfit)) {
 			if other, ok := p.byID[id]; ok {
 				reason += "; " + cantExecute(p.nodes[other].Node, i)
@@ -106,17 +111,13 @@ func (p *planner) explainTurn(b *batch, it item) {
 	if ref, ok := p.busy[b.from]; ok {
 		first = ref.String() + " is still moving"
 	}
-	reason := fmt.Sprintf("%s: waits, %s", p.cause(b, it), first)
-	p.why.add(api.Decision{Ref: it.Ref(), From: it.Node, Node: it.Node, Reason: reason})
+	p.explain(b, it, it.Node, "waits, "+first, nil)
 }
 
-// explainPlace tells of an instance that goes to the one node for it.
+// explainPlace tells of an instance that goes to the only node in question.
 func (p *planner) explainPlace(b *batch, it item, n int32, how string) {
 	if p.why != nil {
-		p.why.add(api.Decision{
-			Ref: it.Ref(), From: it.Node, Node: p.nodes[n].ID,
-			Reason: p.cause(b, it) + ": " + how,
-		})
+		p.explain(b, it, p.nodes[n].ID, how, nil)
 	}
 }
 
@@ -138,24 +139,16 @@ func (p *planner) explainChoice(b *batch, it item, n int32) {
 		}
 		how += fmt.Sprintf(", %d%% full with it", best.load/10_000)
 	}
-	p.why.add(api.Decision{
-		Ref: it.Ref(), From: it.Node, Node: p.nodes[n].ID,
-		Reason:   p.cause(b, it) + ": " + how,
-		Excluded: p.excluded(b),
-	})
+	p.explain(b, it, p.nodes[n].ID, how, p.excluded(b))
 }
 
 func (p *planner) explainNowhere(b *batch, it item) {
 	if p.why != nil {
-		p.why.add(api.Decision{
-			Ref: it.Ref(), From: it.Node,
-			Reason:   p.cause(b, it) + ": no node can take it",
-			Excluded: p.excluded(b),
-		})
+		p.explain(b, it, "", "no node can take it", p.excluded(b))
 	}
 }
 
-// place returns what the group is counted in there, "" if it is not spread.
+// place names the domain of the node in which a group is counted; "" if it is not spread.
 func (n *node) place(level int) string {
 	switch level {
 	case levelNode:
@@ -199,8 +192,8 @@ func (p *planner) cause(b *batch, it item) string {
 	}
 }
 
-// excluded counts the nodes that do not take an instance of b, by reason. What has been
-// placed in between is why it is counted anew when the number of nodes left changes.
+// excluded counts the nodes that do not take an instance of b, by reason. It counts again when the
+// number of nodes left has changed, because other instances were placed.
 func (p *planner) excluded(b *batch) []api.Exclusion {
 	l := &p.list
 	if l.built && l.excluded != nil && l.excludedRoom == l.room {

@@ -2,40 +2,66 @@ package schedule
 
 import (
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// group is what is spread together: a fleet, or all other instances of a service.
+// group is instances that are spread together: a fleet, or all other instances of a service.
+// Instances with limits of their own are a variant of their group. A variant has other needs, and
+// is counted and spread with the whole group.
 type group struct {
+	whole   *group   // the group that it is a variant of, else itself
+	limits  [6]int64 // of a variant; see [api.Settings.Limits]
 	service *api.Service
 	fleet   string
 	rules   *api.PlacementRules
 	need    amounts
+	ports   []int // see [portsOf]
 	load    load
 	hash    uint64
-	total   int  // its instances, wherever they are
-	alone   bool // stands for groups of one each, with nothing to spread; see [planner.pool]
+	total   int  // of the whole group: its instances, wherever they are
+	alone   bool // stands for groups of one each, with nothing to spread; see [planner.mergeSingles]
 
-	// What follows is only there if the plan has work for the group.
+	// The following is only set if the plan has work for the group.
 	class *class
 	here  counts // its instances, by node
-	// near counts, in the order of its rules, the instances to keep away from; shy
-	// those that keep away from it.
-	near []counts
-	shy  counts
-	// counted are all counts that an instance of the group is part of.
+	// away counts the instances that the group keeps away from, in the order of its rules;
+	// avoiders counts those that keep away from it.
+	away     []counts
+	avoiders counts
+	// counted are all counts that include the instances of the group.
 	counted []counts
 }
 
 type groupKey struct{ service, fleet string }
 
+type variantKey struct {
+	whole  *group
+	limits [6]int64
+}
+
 // groupOf returns the group of an instance; nil for one without a service.
 func (p *planner) groupOf(i *api.Instance, last *group) *group {
+	g := p.wholeGroupOf(i, last)
+	if i.Settings == nil || g == nil || i.Settings.Limits() == g.limits {
+		return g
+	}
+	key := variantKey{g, i.Settings.Limits()}
+	v, ok := p.variants[key]
+	if !ok {
+		v = &group{whole: g, limits: key.limits, service: i.Settings.Over(g.service), fleet: g.fleet, rules: g.rules, ports: g.ports, hash: g.hash}
+		v.weigh()
+		p.variants[key] = v
+	}
+	return v
+}
+
+func (p *planner) wholeGroupOf(i *api.Instance, last *group) *group {
 	if last != nil && last.service.Name == i.Service && last.fleet == i.Fleet {
-		return last
+		return last.whole
 	}
 	key := groupKey{i.Service, i.Fleet}
 	g, ok := p.groups[key]
@@ -61,9 +87,20 @@ func (p *planner) newGroup(key groupKey) *group {
 		service: s,
 		fleet:   key.fleet,
 		rules:   rules.WithDefaults(),
-		need:    needs(s),
+		ports:   portsOf(p.view, s),
 		hash:    hash(key.service, key.fleet),
 	}
+	g.whole = g
+	g.weigh()
+	for _, name := range g.rules.AntiAffinity {
+		p.named[name] = append(p.named[name], g)
+	}
+	return g
+}
+
+// weigh works out what an instance of the group takes of a node.
+func (g *group) weigh() {
+	g.need = needs(g.service)
 	g.load = load{mebibytes: (g.need.memory + 1<<20 - 1) >> 20, shares: g.need.cpu}
 	if g.load.mebibytes == 0 {
 		g.load.mebibytes = nominalMebibytes
@@ -71,13 +108,9 @@ func (p *planner) newGroup(key groupKey) *group {
 	if g.load.shares == 0 {
 		g.load.shares = nominalShares
 	}
-	for _, name := range g.rules.AntiAffinity {
-		p.named[name] = append(p.named[name], g)
-	}
-	return g
 }
 
-// needs returns what an instance of a service may use at most.
+// needs returns the most that an instance of a service may use.
 func needs(s *api.Service) amounts {
 	a := amounts{memory: int64(s.MemoryLimit), cpu: int64(s.CPUShares), storage: int64(s.StorageQuota)}
 	if s.Isolation == api.IsolationFirecracker || s.Isolation == api.IsolationQEMU {
@@ -86,7 +119,7 @@ func needs(s *api.Service) amounts {
 	return a
 }
 
-// needFor returns what one instance needs: held down, it only keeps its data.
+// needFor returns what one instance needs; a held one, which is stopped, only keeps its data.
 func (g *group) needFor(held bool) amounts {
 	if held {
 		return amounts{storage: g.need.storage}
@@ -96,7 +129,7 @@ func (g *group) needFor(held bool) amounts {
 
 func (b *batch) need() amounts { return b.group.needFor(b.held) }
 
-// name returns what the group is called: web, or web:blue for a fleet.
+// name returns the name of the group: web, or web:blue for a fleet.
 func (g *group) name() string {
 	if g.fleet == "" {
 		return g.service.Name
@@ -104,8 +137,8 @@ func (g *group) name() string {
 	return g.service.Name + ":" + g.fleet
 }
 
-// level returns what the group is spread over. To pack nodes and to spread over them
-// exclude each other, and who asks for the one does not get the default of the other.
+// level returns what the group is spread over. Packing nodes excludes spreading over them, so a
+// group that packs is only spread if its rules say so.
 func (g *group) level() int {
 	switch {
 	case g.alone:
@@ -130,7 +163,7 @@ func (g *group) count(n, d int32) {
 	}
 }
 
-// shape is what makes groups of one interchangeable.
+// shape says which groups of one are interchangeable: those of the same shape.
 type shape struct {
 	batchKey
 	class    *class
@@ -140,15 +173,15 @@ type shape struct {
 	persist  bool
 }
 
-// pool makes one batch of the batches of groups that have a single instance, as far as
-// they ask the same: such an instance is spread over nothing, so that the nodes need
-// not be looked at for each of them. Those that keep away from others, or others from
-// them, are left alone.
-func (p *planner) pool() {
-	pools := map[shape]*batch{}
+// mergeSingles merges the batches of groups that have a single instance and the same shape.
+// Such an instance is spread over nothing, so that the nodes need not be looked at for each of
+// them. Groups with a fixed port keep their batches. So do those with anti-affinity, of their own
+// or of others to them.
+func (p *planner) mergeSingles() {
+	merged := map[shape]*batch{}
 	for key, b := range p.batches {
 		g := b.group
-		if g.total > 1 || len(g.rules.AntiAffinity) > 0 || len(p.named[g.service.Name]) > 0 {
+		if g.whole.total > 1 || len(g.ports) > 0 || len(g.rules.AntiAffinity) > 0 || len(p.named[g.service.Name]) > 0 {
 			continue
 		}
 		s := shape{
@@ -156,18 +189,18 @@ func (p *planner) pool() {
 			stop: g.service.Disconnect() == api.DisconnectStop, persist: g.service.Persist(),
 		}
 		s.group = nil
-		pooled, ok := pools[s]
+		all, ok := merged[s]
 		if !ok {
-			pooled = &batch{batchKey: key}
-			pools[s] = pooled
+			all = &batch{batchKey: key}
+			merged[s] = all
 		}
-		if compareGroups(g, pooled.group) < 0 {
-			pooled.group = g
+		if compareGroups(g, all.group) < 0 {
+			all.group = g
 		}
-		pooled.items = append(pooled.items, b.items...)
+		all.items = append(all.items, b.items...)
 		delete(p.batches, key)
 	}
-	for _, b := range pools {
+	for _, b := range merged {
 		g := *b.group
 		g.alone = true
 		b.group = &g
@@ -176,11 +209,11 @@ func (p *planner) pool() {
 }
 
 func compareGroups(a, b *group) int {
-	return cmp.Or(strings.Compare(a.service.Name, b.service.Name), strings.Compare(a.fleet, b.fleet))
+	return cmp.Or(strings.Compare(a.service.Name, b.service.Name), strings.Compare(a.fleet, b.fleet), slices.Compare(a.limits[:], b.limits[:]))
 }
 
-// census counts who is where, for the groups that have work.
-func (p *planner) census() {
+// countInstances counts instances by node, for the groups that have work.
+func (p *planner) countInstances() {
 	scan := map[string]bool{}
 	for _, b := range p.batches {
 		g := b.group
@@ -191,21 +224,30 @@ func (p *planner) census() {
 		if g.alone {
 			continue
 		}
-		g.here = counts{}
+		if g.whole.here == nil {
+			g.whole.here = counts{}
+		}
+		g.here = g.whole.here
 		scan[g.service.Name] = true
-		g.shy = track(p.averse, g.service.Name)
+		g.avoiders = countsFor(p.avoiders, g.service.Name)
 		for _, other := range p.named[g.service.Name] {
 			scan[other.service.Name] = true
 		}
 		for _, name := range g.rules.AntiAffinity {
-			g.near = append(g.near, track(p.present, name))
+			g.away = append(g.away, countsFor(p.present, name))
 			scan[name] = true
 		}
 	}
 	for _, g := range p.groups {
+		if g != nil && len(g.ports) > 0 {
+			scan[g.service.Name] = true
+		}
 		if g != nil && scan[g.service.Name] {
 			g.counted = p.countsOf(g)
 		}
+	}
+	for _, v := range p.variants {
+		v.counted = v.whole.counted
 	}
 	for name := range scan {
 		var g *group
@@ -225,7 +267,8 @@ func (p *planner) census() {
 	}
 }
 
-func track(all map[string]counts, name string) counts {
+// countsFor returns the counts of a service or a port, which it adds if they are missing.
+func countsFor[K comparable](all map[K]counts, name K) counts {
 	c, ok := all[name]
 	if !ok {
 		c = counts{}
@@ -239,19 +282,22 @@ func (p *planner) countsOf(g *group) []counts {
 	if g.here != nil {
 		all = append(all, g.here)
 	}
+	for _, port := range g.ports {
+		all = append(all, countsFor(p.ports, port))
+	}
 	if c, ok := p.present[g.service.Name]; ok {
 		all = append(all, c)
 	}
 	for _, name := range g.rules.AntiAffinity {
-		if c, ok := p.averse[name]; ok {
+		if c, ok := p.avoiders[name]; ok {
 			all = append(all, c)
 		}
 	}
 	return all
 }
 
-// class is what groups have in common that ask the same of a node, apart from what is
-// on it already.
+// class is shared by groups that ask the same of a node, apart from the room and the neighbours
+// there.
 type class struct {
 	holds    []func(*api.Node) bool // the constraints
 	reasons  []reason               // by node: why not, zero if it could

@@ -15,28 +15,22 @@ func (a amounts) compare(b amounts) int {
 	return cmp.Or(cmp.Compare(a.memory, b.memory), cmp.Compare(a.cpu, b.cpu), cmp.Compare(a.storage, b.storage))
 }
 
-// load is what a node has to do, for comparing nodes only: limits, and for those that
-// have none the nominal ones, so that a node full of them does not look empty.
+// load is how much a node has to do. It only compares nodes. Instances without limits count
+// with the nominal ones, so that a node full of them does not look empty.
 type load struct{ mebibytes, shares int64 }
 
 const (
 	nominalMebibytes = 64
 	nominalShares    = 100
-	// What a node counts as that does not say what it has.
+	// A node that does not say what it has counts as this.
 	unknownMebibytes = 4096
 	unknownShares    = 2 * api.CPUSharesPerCPU
 )
 
-// add adds m, sign times.
-func (l *load) add(m load, sign int64) {
-	l.mebibytes += sign * m.mebibytes
-	l.shares += sign * m.shares
-}
-
 // node is a node and what is on it.
 type node struct {
 	*api.Node
-	// shut is why it takes nothing new, 0 if it does.
+	// shut is why it takes nothing new; zero if it does.
 	shut reason
 	// hash breaks ties, together with a group's.
 	hash     uint64
@@ -44,7 +38,7 @@ type node struct {
 	capacity amounts // 0: no bound
 	load     load
 	size     load
-	// domains are the numbers of what it is part of, by level of spreading.
+	// domains are the numbers of the domains that it is in, by level of spreading.
 	domains [levels]int32
 }
 
@@ -93,7 +87,7 @@ func number[K comparable](numbers map[K]int32, key K) int32 {
 	return n
 }
 
-// shut returns why a node takes nothing new, whatever it is.
+// shut returns why a node takes no new instance at all.
 func shut(n *api.Node) reason {
 	switch {
 	case n.Status == api.NodeLeft:
@@ -113,15 +107,18 @@ func shut(n *api.Node) reason {
 	}
 }
 
-// take adds a, sign times, to what is taken of the node.
-func (n *node) take(a amounts, sign int64) {
+// take adds an instance's amounts and load to the node, or removes them if sign is -1.
+func (n *node) take(a amounts, l load, sign int64) {
 	n.taken.memory += sign * a.memory
 	n.taken.cpu += sign * a.cpu
 	n.taken.storage += sign * a.storage
+	n.load.mebibytes += sign * l.mebibytes
+	n.load.shares += sign * l.shares
 }
 
-// room returns what of it does not fit on the node any more, 0 if all does. A node that
-// has more on it than it can give keeps that, but takes only what needs nothing of it.
+// room returns which of the amounts does not fit on the node any more; zero if all do. An
+// overfull node keeps what it has, but takes only instances that need nothing of what is
+// short.
 func (n *node) room(a amounts) reason {
 	switch {
 	case a.memory > 0 && n.capacity.memory > 0 && n.taken.memory+a.memory > n.capacity.memory:
@@ -135,8 +132,8 @@ func (n *node) room(a amounts) reason {
 	}
 }
 
-// with returns how loaded the node would be with l added: the mean of its memory and
-// its CPU, in millionths.
+// with returns how loaded the node would be with l added: the mean of memory and CPU, in
+// millionths.
 func (n *node) with(l load) int64 {
 	const million = 1_000_000
 	memory := (n.load.mebibytes + l.mebibytes) * million / n.size.mebibytes
@@ -156,8 +153,8 @@ func hash(parts ...string) uint64 {
 	return h
 }
 
-// mix makes one hash of two, in which every bit depends on every bit of both: the
-// finalizer of splitmix64.
+// mix makes one hash of two. Every bit of it depends on every bit of both. It is the finalizer
+// of splitmix64.
 func mix(a, b uint64) uint64 {
 	x := a ^ b*0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

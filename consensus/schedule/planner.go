@@ -19,18 +19,21 @@ type planner struct {
 	wholeDrain bool
 	why        *explanation // nil unless reasons are asked for
 
-	nodes   []node // ordered by id
-	byID    map[string]int32
-	groups  map[groupKey]*group
-	classes map[string]*class
-	batches map[batchKey]*batch
+	nodes    []node // ordered by id
+	byID     map[string]int32
+	groups   map[groupKey]*group
+	variants map[variantKey]*group
+	classes  map[string]*class
+	batches  map[batchKey]*batch
 	// busy holds, by draining node, an instance that is just moving away from it.
 	busy map[string]api.Ref
 	// named holds, by service, the groups whose rules keep them away from it.
 	named map[string][]*group
-	// present and averse count, by service and node, its instances, and the instances
-	// that keep away from it. Only services that matter to this plan are there.
-	present, averse map[string]counts
+	// present counts, by service and node, the instances of the service; avoiders counts those
+	// that keep away from it. Only services that matter to this plan are in them.
+	present, avoiders map[string]counts
+	// ports counts, by fixed port and node, the instances that reserve the port.
+	ports map[int]counts
 
 	list       shortlist
 	placements []state.Placement
@@ -45,7 +48,7 @@ type item struct {
 	fate fate
 }
 
-// batch is work that asks the same of a node, so that nodes are looked at once for all.
+// batch is work that asks the same of a node, so that each node is looked at once for all of it.
 type batch struct {
 	batchKey
 	items []item
@@ -64,14 +67,16 @@ type batchKey struct {
 func newPlanner(v View, now time.Time, leases Leases) *planner {
 	p := &planner{
 		view: v, now: now, leases: leases,
-		byID:    map[string]int32{},
-		groups:  map[groupKey]*group{},
-		classes: map[string]*class{},
-		batches: map[batchKey]*batch{},
-		busy:    map[string]api.Ref{},
-		named:   map[string][]*group{},
-		present: map[string]counts{},
-		averse:  map[string]counts{},
+		byID:     map[string]int32{},
+		groups:   map[groupKey]*group{},
+		variants: map[variantKey]*group{},
+		classes:  map[string]*class{},
+		batches:  map[batchKey]*batch{},
+		busy:     map[string]api.Ref{},
+		named:    map[string][]*group{},
+		present:  map[string]counts{},
+		avoiders: map[string]counts{},
+		ports:    map[int]counts{},
 	}
 	p.readNodes()
 	return p
@@ -82,8 +87,8 @@ func (p *planner) run() {
 	if len(p.batches) == 0 {
 		return
 	}
-	p.pool()
-	p.census()
+	p.mergeSingles()
+	p.countInstances()
 	work := make([]*batch, 0, len(p.batches))
 	for _, b := range p.batches {
 		if !slices.IsSortedFunc(b.items, compareItems) {
@@ -102,8 +107,8 @@ func (p *planner) run() {
 	}
 }
 
-// placeNext moves one instance of b, all of which are on one draining node, unless one
-// of that node moves already. Failed ones go all at once, when nothing else is left.
+// placeNext moves one instance of b, unless another instance of the same draining node is
+// moving. Failed instances go all at once, when nothing else is left there.
 func (p *planner) placeNext(b *batch, moved map[string]bool) {
 	rest := b.items
 	if _, ok := p.busy[b.from]; !ok && !moved[b.from] {
@@ -115,7 +120,7 @@ func (p *planner) placeNext(b *batch, moved map[string]bool) {
 			moved[b.from] = p.place(b, rest[:1]) > 0
 			rest = rest[1:]
 			if p.why == nil && b.home == "" {
-				break // where one can't go, nor can the others
+				break // the others can't go anywhere either
 			}
 		}
 	}
@@ -128,8 +133,8 @@ func compareItems(a, b item) int {
 	return cmp.Or(strings.Compare(a.Service, b.Service), strings.Compare(a.ID, b.ID))
 }
 
-// compareBatches puts first what is most urgent, then what has the least choice: the
-// pinned, those at home somewhere, the largest.
+// compareBatches puts the most urgent batch first, then the one with the least choice: pinned,
+// at home somewhere, largest.
 func compareBatches(a, b *batch) int {
 	return cmp.Or(
 		cmp.Compare(a.rank, b.rank),
@@ -157,12 +162,12 @@ func compareBool(a, b bool) int {
 	}
 }
 
-// place gives the items, which are of b, a node each as far as there are any, and
-// returns how many got one.
+// place gives each of the items, which are of b, a node if one can take it. It returns how many
+// got one.
 func (p *planner) place(b *batch, items []item) int {
 	before := len(p.placements)
 	for _, it := range items {
-		p.leave(b, it, -1) // what goes away takes up nothing of what it is spread over
+		p.countOnDrained(b, it, -1) // leaving instances don't count for spreading
 	}
 	p.list.reset()
 	for _, it := range items {
@@ -170,15 +175,15 @@ func (p *planner) place(b *batch, items []item) int {
 			p.commit(b, it, n)
 			p.list.chosen(p, b, n)
 		} else {
-			p.leave(b, it, 1)
+			p.countOnDrained(b, it, 1)
 			p.explainNowhere(b, it)
 		}
 	}
 	return len(p.placements) - before
 }
 
-// leave adds d to the counts of the draining node that an item of b is on.
-func (p *planner) leave(b *batch, it item, d int32) {
+// countOnDrained adds d to the counts of the draining node that an item of b is on.
+func (p *planner) countOnDrained(b *batch, it item, d int32) {
 	if n, ok := p.byID[it.Node]; ok && b.from != "" {
 		b.group.count(n, d)
 	}
@@ -188,15 +193,17 @@ func (p *planner) leave(b *batch, it item, d int32) {
 func (p *planner) choose(b *batch, it item) (int32, bool) {
 	if b.pin != "" {
 		n, ok := p.byID[b.pin]
-		ok = ok && p.welcomes(b, it, n)
+		ok = ok && p.accepts(b, it, n)
 		if ok {
 			p.explainPlace(b, it, n, "it is pinned there")
 		}
 		return n, ok
 	}
-	if n, ok := p.byID[b.home]; ok && !p.list.built && p.welcomes(b, it, n) {
+	if n, ok := p.byID[b.home]; ok && !p.list.built && p.accepts(b, it, n) {
 		how := "it still serves there"
-		if it.DataNode != "" {
+		if p.replicaAt(it.Instance) != "" {
+			how = "its replica is there"
+		} else if it.DataNode != "" {
 			how = "its data are there"
 		}
 		p.explainPlace(b, it, n, how)
@@ -209,23 +216,22 @@ func (p *planner) choose(b *batch, it item) (int32, bool) {
 	return n, ok
 }
 
-// welcomes reports whether the node that it is pinned to, or at home on, takes it. What
-// it takes up there already does not count.
-func (p *planner) welcomes(b *batch, it item, n int32) bool {
+// accepts reports whether the node that an item is pinned to, or at home on, can take it. What
+// the item takes up there already does not count.
+func (p *planner) accepts(b *batch, it item, n int32) bool {
 	if b.home == p.nodes[n].ID {
-		p.traces(b.group, it.Instance, -1)
-		defer p.traces(b.group, it.Instance, 1)
+		p.takeElsewhere(b.group, it.Instance, -1)
+		defer p.takeElsewhere(b.group, it.Instance, 1)
 	}
 	return p.refusal(b, n).kind == none
 }
 
-// commit puts it on node n.
+// commit puts an item of b on node n.
 func (p *planner) commit(b *batch, it item, n int32) {
-	p.nodes[n].take(b.need(), 1)
-	p.nodes[n].load.add(b.group.load, 1)
+	p.nodes[n].take(b.need(), b.group.load, 1)
 	b.group.count(n, 1)
 	if b.home == p.nodes[n].ID {
-		p.traces(b.group, it.Instance, -1)
+		p.takeElsewhere(b.group, it.Instance, -1)
 	}
 	p.placements = append(p.placements, state.Placement{
 		Ref:          it.Ref(),
@@ -235,14 +241,14 @@ func (p *planner) commit(b *batch, it item, n int32) {
 	})
 }
 
-// keepsPrevious reports whether it goes on where it is until its new place serves: new
-// first. What keeps data, or must never run twice, goes old first.
+// keepsPrevious reports whether an item goes on where it is until its new node serves it: new
+// first. An instance that keeps data, or must never run twice, ends on its old node first.
 func (p *planner) keepsPrevious(b *batch, it item) bool {
 	s := b.group.service
 	if s.Persist() || s.Disconnect() == api.DisconnectStop {
 		return false
 	}
-	if it.Previous != nil { // it was on its way, and never was where it is now
+	if it.Previous != nil { // it was on its way, and never served where it is now
 		n, ok := p.byID[it.Previous.Node]
 		return ok && p.nodes[n].Reachable()
 	}

@@ -33,6 +33,7 @@ func anyWorld(t *rapid.T) *world {
 			s.CPUShares = pick(t, "cpu", 0, 300)
 			s.StorageQuota = pick[api.Size](t, "storage", 0, 30)
 			s.OnDisconnect = pick(t, "disconnect", "", api.DisconnectKeep, api.DisconnectStop)
+			s.Port = pick(t, "port", 0, 0, 0, 5432, 5432, 6379)
 			s.Placement = anyRules(t)
 		})
 		if rapid.Bool().Draw(t, "fleet") {
@@ -181,6 +182,9 @@ func (w *world) checkPlaced(t *rapid.T, was api.Instance, p state.Placement) {
 	for _, o := range w.instances {
 		if o == i || o.Node != n.ID {
 			continue
+		}
+		if s.Port != 0 && s.Port == w.services[o.Service].Port {
+			t.Fatalf("%s went to %s, where %s has its port", p.Ref, p.Node, o.Ref())
 		}
 		if slices.Contains(w.rulesOf(i).AntiAffinity, o.Service) || slices.Contains(w.rulesOf(o).AntiAffinity, i.Service) {
 			t.Fatalf("%s went to %s, where %s is", p.Ref, p.Node, o.Ref())

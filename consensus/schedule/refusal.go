@@ -2,16 +2,17 @@ package schedule
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// reason is why a node does not take an instance; the zero one is that it does. Where
-// several hold, the first in the order of the kinds counts.
+// reason is why a node does not take an instance; zero means that it does. Where several
+// reasons hold, the first in the order of the kinds counts.
 type reason struct {
 	kind  kind
-	index uint8 // of the constraint, or of the service kept away from
+	index uint8 // of the constraint, the limit, the port, or the service to keep away from
 }
 
 type kind uint8
@@ -31,49 +32,48 @@ const (
 	unfit
 	antiAffinity
 	avoided
+	portTaken
 	noMemory
 	noCPU
 	noStorage
 )
 
+// texts are the reasons in words. Those of the kinds that say more begin with them.
+var texts = [...]string{
+	down:            "down",
+	left:            "left",
+	shuttingDown:    string(ShuttingDown),
+	draining:        "draining",
+	behind:          "behind",
+	cordoned:        "cordoned",
+	pinnedElsewhere: "pinned to another",
+	isolation:       "isolation ",
+	noLimit:         "can't enforce ",
+	unfit:           "can't execute it",
+	antiAffinity:    "anti-affinity with ",
+	avoided:         "anti-affinity of another service",
+	portTaken:       "another instance has port ",
+	noMemory:        "memory",
+	noCPU:           "cpu",
+	noStorage:       "storage",
+}
+
 // text returns the reason in words.
 func (r reason) text(g *group) string {
+	more := ""
 	switch r.kind {
-	case down:
-		return "down"
-	case left:
-		return "left"
-	case shuttingDown:
-		return string(ShuttingDown)
-	case draining:
-		return "draining"
-	case behind:
-		return "behind"
-	case cordoned:
-		return "cordoned"
-	case pinnedElsewhere:
-		return "pinned to another"
 	case isolation:
-		return "isolation " + string(g.service.Isolation)
+		more = string(g.service.Isolation)
 	case noLimit:
-		return "can't enforce " + g.service.HardLimits()[r.index]
+		more = g.service.HardLimits()[r.index]
 	case constraint:
-		return string(g.rules.Constraints[r.index])
-	case unfit:
-		return "can't execute it"
+		more = string(g.rules.Constraints[r.index])
+	case portTaken:
+		more = strconv.Itoa(g.ports[r.index])
 	case antiAffinity:
-		return "anti-affinity with " + g.rules.AntiAffinity[r.index]
-	case avoided:
-		return "anti-affinity of another service"
-	case noMemory:
-		return "memory"
-	case noCPU:
-		return "cpu"
-	case noStorage:
-		return "storage"
-	default:
-		return ""
+		more = g.rules.AntiAffinity[r.index]
 	}
+	return texts[r.kind] + more
 }
 
 // refusal returns why node n does not take an instance of b.
@@ -84,7 +84,7 @@ func (p *planner) refusal(b *batch, n int32) reason {
 	case b.pin == "" || r.kind == down || r.kind == left || r.kind == shuttingDown || r.kind == draining || r.kind == behind:
 	case b.pin != node.ID:
 		return reason{kind: pinnedElsewhere}
-	case r.kind == cordoned: // who pins something to a node has that node in mind
+	case r.kind == cordoned: // a pin beats a cordon
 		r = unsuited(node.Node, b.group.service, b.group.class.holds)
 	}
 	if r.kind != none {
@@ -93,26 +93,31 @@ func (p *planner) refusal(b *batch, n int32) reason {
 	return p.crowded(b, n)
 }
 
-// crowded returns why a node that is suited does not take an instance of b, with what is
-// on it by now.
+// crowded returns why a suitable node does not take an instance of b, given what is on it by
+// now.
 func (p *planner) crowded(b *batch, n int32) reason {
 	g := b.group
 	if b.unfit != "" && strings.Contains(b.unfit, " "+p.nodes[n].ID+" ") {
 		return reason{kind: unfit}
 	}
-	for i, c := range g.near {
+	for i, c := range g.away {
 		if c[n] > 0 {
 			return reason{kind: antiAffinity, index: uint8(i)}
 		}
 	}
-	if len(g.shy) > 0 && g.shy[n] > 0 {
+	if len(g.avoiders) > 0 && g.avoiders[n] > 0 {
 		return reason{kind: avoided}
+	}
+	for i, port := range g.ports {
+		if p.ports[port][n] > 0 {
+			return reason{kind: portTaken, index: uint8(i)}
+		}
 	}
 	return p.nodes[n].room(b.need())
 }
 
-// unsuited returns why a node can never take an instance of a service that is constrained
-// to nodes of which holds are true.
+// unsuited returns why a node can never take an instance of a service; holds are the service's
+// constraints.
 func unsuited(n *api.Node, s *api.Service, holds []func(*api.Node) bool) reason {
 	works := func(level api.Isolation) bool { return slices.Contains(n.Isolations, level) }
 	if len(n.Isolations) > 0 && !works(s.Isolation) && !slices.ContainsFunc(s.IsolationFallbacks, works) {

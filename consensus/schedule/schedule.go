@@ -1,6 +1,6 @@
-// Package schedule decides which node runs which instance. It is pure: a view of the
-// state and a time go in, placements come out, and the same view gives the same ones,
-// in whatever order it yields its objects. DESIGN.md says how it chooses, and why so.
+// Package schedule decides which node runs which instance. It is pure: a view of the state
+// and a time go in, placements come out. The same view gives the same placements, whatever
+// the order in which it yields its objects. DESIGN.md says how it chooses, and why.
 package schedule
 
 import (
@@ -23,39 +23,39 @@ type View interface {
 	InstancesOn(node string) iter.Seq[*api.Instance]
 	// Unfit yields the instances that a node could not execute.
 	Unfit() iter.Seq[*api.Instance]
-	// Remains returns what the last instance of a name has left, if there is none now.
+	// Remains returns what the last instance of a name has left, while the name has none.
 	Remains(ref api.Ref) (*state.Remains, bool)
 }
 
 var _ View = (*state.View)(nil)
 
-// ShuttingDown is the eligibility of a node whose machine is about to be off: what is awake
-// there moves away, all of it at once. Only a leader's view has it; it is never stored.
+// ShuttingDown is the eligibility of a node whose machine is about to be off: its awake
+// instances move away, all at once. Only a leader's view has it; it is never stored.
 const ShuttingDown api.Eligibility = "shutting down"
 
-// Leases tells which nodes may still be running the instances of services whose
-// on_disconnect is stop, although nobody hears of them.
+// Leases tells which unreachable nodes may still be running the instances of services whose
+// on_disconnect is stop.
 type Leases interface {
 	// Ended reports whether the node has provably stopped such instances by itself.
 	Ended(node string, now time.Time) bool
 }
 
-// Plan returns the placements that bring the cluster closer to what is declared: of
-// instances that are on no node, or on one that is lost or can't execute them, and of the
-// next one of every node that is being drained. What is well where it is stays there, even where better
-// nodes have come up since or its rules have changed. Nil leases never end.
+// Plan returns the placements that bring the cluster closer to what is declared. It places
+// instances that are on no node, or on one that is lost or can't execute them, and the next
+// instance of every node that is being drained. An instance that is well stays where it is,
+// even if a better node has come up or its rules have changed. Nil leases never end.
 func Plan(v View, now time.Time, leases Leases) []state.Placement {
 	p := newPlanner(v, now, leases)
-	if p.settled() {
+	if p.nothingToDo() {
 		return nil
 	}
 	p.run()
 	return p.placements
 }
 
-// NextDeadline returns the earliest time after now at which the same view could give
-// another plan: when the instances of a node that is down are to be replaced. The end
-// of a lease is not among them: whoever keeps the leases knows it.
+// NextDeadline returns the earliest time after now at which the same view could give another
+// plan: when the instances of a node that is down are to be replaced. It does not know the
+// ends of leases.
 func NextDeadline(v View, now time.Time) (next time.Time, ok bool) {
 	for n := range v.Nodes() {
 		if n.Status == api.NodeDown && now.Before(n.Deadline) && (!ok || n.Deadline.Before(next)) {

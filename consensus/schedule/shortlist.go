@@ -6,19 +6,19 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// shortlist holds the nodes that could take the instances of one batch, the best first:
-// a heap of domains, each a heap of nodes. A choice makes one node and one domain less
-// attractive, so that the next takes two walks down a heap.
+// shortlist holds the nodes that could take the instances of one batch, the best first: a heap
+// of domains, each a heap of nodes. A choice changes the rank of one node and one domain, so that
+// the next choice takes two walks down a heap.
 type shortlist struct {
 	built   bool
 	domains []domain
 	room    int // how many nodes are left
 
 	compare func(a, b *candidate) int
-	// weigh is what an instance in a domain costs, and ahead what affinity is worth.
-	weigh, ahead int64
+	// spreadWeight is the cost of each instance in a domain, affinityWeight the worth of affinity.
+	spreadWeight, affinityWeight int64
 
-	// excluded is what there was to say when excludedRoom nodes were left.
+	// excluded is what planner.excluded returned when excludedRoom nodes were left.
 	excluded     []api.Exclusion
 	excludedRoom int
 
@@ -57,7 +57,7 @@ func (l *shortlist) best(p *planner, b *batch) (int32, bool) {
 	return l.domains[0].candidates[0].node, true
 }
 
-// chosen takes into account that an instance of b was put on the best node.
+// chosen updates the list after an instance of b was put on the best node, n.
 func (l *shortlist) chosen(p *planner, b *batch, n int32) {
 	if !l.built {
 		return
@@ -65,7 +65,7 @@ func (l *shortlist) chosen(p *planner, b *batch, n int32) {
 	d := &l.domains[0]
 	d.count++
 	top := &d.candidates[0]
-	if l.weigh > 0 {
+	if l.spreadWeight > 0 {
 		top.own++
 	}
 	top.load = p.nodes[n].with(b.group.load)
@@ -117,10 +117,10 @@ func (l *shortlist) build(p *planner, b *batch) {
 	}
 	l.room = len(l.all)
 	l.divide(level)
-	l.weigh, l.ahead = 0, 1
+	l.spreadWeight, l.affinityWeight = 0, 1
 	if level != levelNone {
 		domains := int64(len(l.domains))
-		l.weigh, l.ahead = 100*domains, max(int64(g.total), domains)
+		l.spreadWeight, l.affinityWeight = 100*domains, max(int64(g.whole.total), domains)
 	}
 	for i := range l.domains {
 		d := &l.domains[i]
@@ -169,11 +169,11 @@ func (l *shortlist) divide(level int) {
 	}
 }
 
-// price sets what an instance on the domain's best node costs. A domain's cost grows by
-// 100 for each share of the group in it, a share being what it has when all domains have
-// the same; an affinity takes off its weight. All is multiplied by the share's divisor.
+// price sets the cost of an instance on the domain's best node. The cost grows by 100 for each
+// share of the group in the domain; a share is what it has when all domains have the same. An
+// affinity takes off its weight. Everything is multiplied by the share's divisor.
 func (l *shortlist) price(d *domain) {
-	d.cost = l.weigh*(d.count+1) - l.ahead*int64(d.candidates[0].affinity)
+	d.cost = l.spreadWeight*(d.count+1) - l.affinityWeight*int64(d.candidates[0].affinity)
 }
 
 func (l *shortlist) compareDomains(a, b *domain) int {
@@ -223,7 +223,7 @@ func order[T any](h []T, compare func(a, b *T) int) {
 	}
 }
 
-// sink restores a heap of which only the element at i may be too large for its place.
+// sink restores a heap in which only the element at i may be too large for its place.
 func sink[T any](h []T, i int, compare func(a, b *T) int) {
 	for {
 		child := 2*i + 1

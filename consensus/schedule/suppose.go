@@ -1,17 +1,18 @@
 package schedule
 
 import (
+	"cmp"
 	"iter"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// supposed is a view with some changes that were not made.
+// supposed is a view with changes that were not really made.
 type supposed struct {
 	View
 	services map[string]*api.Service
 	fleets   map[api.Ref]*api.Fleet
-	// instances are, by service, all that there are, where that has changed.
+	// instances are all instances of the services whose instances have changed, by service and id.
 	instances map[string]map[string]*api.Instance
 	draining  map[string]bool // ids of nodes
 	asked     map[api.Ref]bool
@@ -48,6 +49,14 @@ func supposing(v View, r api.PlanRequest) (*supposed, error) {
 		}
 	}
 	return o, nil
+}
+
+// ReplicaAt implements replicaView.
+func (o *supposed) ReplicaAt(i *api.Instance) string {
+	if v, ok := o.View.(replicaView); ok {
+		return v.ReplicaAt(i)
+	}
+	return ""
 }
 
 func (o *supposed) putService(s *api.Service) error {
@@ -108,14 +117,14 @@ func (o *supposed) putInstance(i *api.Instance) error {
 	if o.keepProgram(i, have); have == nil || have.RetiredAt != nil {
 		i.Fleet, i.RetiredAt = "", nil
 	} else {
-		i.Fleet = have.Fleet
+		i.Fleet, i.Settings = have.Fleet, cmp.Or(i.Settings, have.Settings)
 	}
 	all[i.ID] = i
 	o.asked[i.Ref()] = true
 	return nil
 }
 
-// keepProgram gives i what the cluster has written of the one that has its name, if any.
+// keepProgram gives i what the cluster has written of have, the instance with its name, if any.
 func (o *supposed) keepProgram(i, have *api.Instance) {
 	if have == nil {
 		have = &api.Instance{}
@@ -143,7 +152,7 @@ func (o *supposed) drain(name string) error {
 	return nil
 }
 
-// change returns all instances of a service, by id, to be changed.
+// change returns all instances of a service, by id, for the caller to change.
 func (o *supposed) change(service string) (map[string]*api.Instance, error) {
 	if _, ok := o.Service(service); !ok {
 		return nil, api.Errorf(api.CodeNotFound, "plan: service %s does not exist", service)
@@ -187,7 +196,7 @@ func (o *supposed) Nodes() iter.Seq[*api.Node] {
 	}
 }
 
-// Instances yields in no order: planning needs none.
+// Instances yields in no order, because planning needs none.
 func (o *supposed) Instances(service string) iter.Seq[*api.Instance] {
 	return func(yield func(*api.Instance) bool) {
 		if service == "" || o.instances[service] == nil {

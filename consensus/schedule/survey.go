@@ -8,7 +8,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// fate is what a plan has in mind for an instance.
+// fate is what a plan does with an instance, and why.
 type fate uint8
 
 const (
@@ -18,7 +18,7 @@ const (
 	unplaced
 	nodeGone
 	nodeDown
-	unheard // on a node that does not follow, and so has not heard of it
+	unheard // its node does not follow the cluster, and has never reported it
 
 	// On a node whose machine is about to be off, to be moved.
 	leavesNow
@@ -47,15 +47,15 @@ func (f fate) leaves() bool {
 	return f == leavesNow || f == leavesQuiet || f == leavesLive || f == leavesFailed || f == leavesUnfit
 }
 
-// rank orders the work: what nobody serves comes before what merely moves.
+// rank orders the work: instances that nobody serves come before those that merely move.
 type rank uint8
 
 const (
 	rankLost   rank = iota // on no node, or on one that is lost
 	rankNow                // on a node whose machine is about to be off
-	rankQuiet              // to leave its node, but serving nobody: need not wait
+	rankQuiet              // leaves its node, but serves nobody: need not wait
 	rankLive               // on a draining node: one at a time
-	rankFailed             // on a draining node, and given up: last
+	rankFailed             // on a draining node, and failed: last
 )
 
 func (f fate) rank() rank {
@@ -73,12 +73,12 @@ func (f fate) rank() rank {
 	}
 }
 
-// fateOf returns what is to become of an instance of s, and the node that it is on, or waits
-// for, if there is such a node.
+// fateOf returns the fate of an instance of s, and the node that it is on or waits for, if there
+// is one.
 func (p *planner) fateOf(s *api.Service, i *api.Instance) (f fate, at int32) {
 	at, ok := p.byID[i.Node]
 	if !ok {
-		if data, ok := p.byID[i.DataNode]; ok && !p.nodes[data].Reachable() && i.BoundToData(s) {
+		if data, ok := p.byID[i.DataNode]; ok && !p.nodes[data].Reachable() && i.BoundToData(s) && p.replicaAt(i) == "" {
 			return boundThere, data
 		}
 		if i.Node == "" {
@@ -103,10 +103,10 @@ func (p *planner) fateOf(s *api.Service, i *api.Instance) (f fate, at int32) {
 	}
 }
 
-// fateWhereItIs is that of an instance on a node that is well. One that can't be executed there
-// is moved, but for two: what has run and stored something would take its data from node to
-// node, perhaps for nothing; and what tries a revision for others shows by its failure that
-// theirs may fail too.
+// fateWhereItIs returns the fate of an instance on a node that is well. An instance that can't be
+// executed there moves, with two exceptions. One that has run and stored data would carry them
+// from node to node, perhaps for nothing. And the failure of one that tries a new revision for
+// others shows that theirs may fail too.
 func fateWhereItIs(s *api.Service, i *api.Instance) fate {
 	_, unfit := i.Unfit[i.Node]
 	switch {
@@ -134,8 +134,9 @@ func (p *planner) fateOnDown(s *api.Service, i *api.Instance, n *api.Node) fate 
 	}
 }
 
-// fateOnBehind leaves a node that does not follow what it has, and takes back what it has never
-// taken note of. It may yet, while another node has it: so what must never run twice stays.
+// fateOnBehind returns the fate of an instance on a node that does not follow the cluster. What the
+// node has ever reported stays there. The rest moves, except what must never run twice: the node
+// may still start it later.
 func fateOnBehind(s *api.Service, i *api.Instance) fate {
 	heard := i.Observed != nil && i.Observed.Generation == i.Generation
 	hasData := i.DataAt() == i.Node && i.HasData(s)
@@ -145,15 +146,27 @@ func fateOnBehind(s *api.Service, i *api.Instance) fate {
 	return unheard
 }
 
-// isBound reports whether an instance, whose node is down, has to wait for the one that has its
-// data, which may be another.
+// isBound reports whether an instance whose node is down has to wait for the node with its data,
+// which may be another one.
 func (p *planner) isBound(s *api.Service, i *api.Instance) bool {
 	at, ok := p.byID[i.DataAt()]
-	return ok && !p.nodes[at].Reachable() && i.BoundToData(s)
+	return ok && !p.nodes[at].Reachable() && i.BoundToData(s) && p.replicaAt(i) == ""
 }
 
-// fateOnLeft waits for the node, unless somebody drains it: then all leave it that have no data
-// there.
+// replicaView is a [View] that knows replicas, as a *state.View does.
+type replicaView interface{ ReplicaAt(*api.Instance) string }
+
+// replicaAt returns a node with a replica of an instance whose data are on a lost node; "" for none.
+func (p *planner) replicaAt(i *api.Instance) string {
+	v, ok := p.view.(replicaView)
+	if at, member := p.byID[i.DataAt()]; !ok || member && p.nodes[at].Status != api.NodeDown {
+		return ""
+	}
+	return v.ReplicaAt(i)
+}
+
+// fateOnLeft returns the fate of an instance on a node that has left. It waits for the node, unless
+// somebody drains that: then the instances without data leave it.
 func (p *planner) fateOnLeft(s *api.Service, i *api.Instance, n *api.Node) fate {
 	switch {
 	case n.Eligibility != api.EligibilityDraining:
@@ -169,8 +182,8 @@ func (p *planner) fateOnLeft(s *api.Service, i *api.Instance, n *api.Node) fate 
 	}
 }
 
-// fateOnShutdown has what is awake move. The rest comes back with its node, or is replaced
-// when that is down.
+// fateOnShutdown returns the fate of an instance on a node whose machine is about to be off. Awake
+// instances move. The rest comes back with the node, or is replaced when that is down.
 func fateOnShutdown(s *api.Service, i *api.Instance) fate {
 	seen := i.State()
 	switch {
@@ -202,7 +215,7 @@ func fateOnDraining(i *api.Instance) fate {
 	}
 }
 
-// arriving reports whether an instance that has been moved is waited for: until it has
+// arriving reports whether the next move has to wait for an instance that was moved: until it has
 // been seen serving, unless it did not serve before either.
 func arriving(i *api.Instance) bool {
 	if i.Desired != api.DesiredRunning {
@@ -224,9 +237,9 @@ func arriving(i *api.Instance) bool {
 	}
 }
 
-// settled reports whether there is nothing to plan, by a look at those nodes alone that
-// there could be something to plan for.
-func (p *planner) settled() bool {
+// nothingToDo reports whether there is nothing to plan. It looks only at the nodes and instances
+// for which there could be something.
+func (p *planner) nothingToDo() bool {
 	for i := range p.view.InstancesOn("") {
 		if s, ok := p.view.Service(i.Service); ok {
 			if f, _ := p.fateOf(s, i); f.lost() {
@@ -256,7 +269,7 @@ func (p *planner) settled() bool {
 	return true
 }
 
-// untried reports whether there is a node that has not shown that it can't execute an instance.
+// untried reports whether there is a node that may be able to execute an instance.
 func (p *planner) untried(i *api.Instance) bool {
 	return slices.ContainsFunc(p.nodes, func(n node) bool {
 		_, unfit := i.Unfit[n.ID]
@@ -264,22 +277,22 @@ func (p *planner) untried(i *api.Instance) bool {
 	})
 }
 
-// survey looks at every instance once: what it takes up, and whether it needs a place.
+// survey looks at every instance once: it adds up what they take, and queues those that need a
+// place.
 func (p *planner) survey() {
 	var g *group
 	for i := range p.view.Instances("") {
 		if g = p.groupOf(i, g); g == nil {
 			continue
 		}
-		g.total++
+		g.whole.total++
 		p.noteMove(i)
 		f, at := p.fateOf(g.service, i)
 		if !f.lost() {
-			p.nodes[at].take(g.needFor(i.Desired == api.DesiredStopped), 1)
-			p.nodes[at].load.add(g.load, 1)
+			p.nodes[at].take(g.needFor(i.Desired == api.DesiredStopped), g.load, 1)
 		}
 		if i.Previous != nil || i.DataNode != "" {
-			p.traces(g, i, 1)
+			p.takeElsewhere(g, i, 1)
 		}
 		if f.lost() || f.leaves() {
 			p.queue(g, item{i, f})
@@ -292,9 +305,11 @@ func (p *planner) survey() {
 func (p *planner) queue(g *group, it item) {
 	key := batchKey{group: g, pin: it.Pin, rank: it.fate.rank(), held: it.Desired == api.DesiredStopped}
 	if it.fate.leaves() {
-		key.from, key.unfit = it.Node, join(it.Unfit)
+		key.from, key.unfit = it.Node, idList(it.Unfit)
 	}
-	switch {
+	switch holder := p.replicaAt(it.Instance); {
+	case holder != "":
+		key.home = holder
 	case it.DataNode != "":
 		key.home = it.DataNode
 	case it.Previous != nil:
@@ -308,15 +323,15 @@ func (p *planner) queue(g *group, it item) {
 	b.items = append(b.items, it)
 }
 
-// join makes a text of ids in which each can be looked for.
-func join(unfit map[string]string) string {
+// idList makes a text of node ids in which each, between spaces, can be looked for.
+func idList(unfit map[string]string) string {
 	if len(unfit) == 0 {
 		return ""
 	}
 	return " " + strings.Join(slices.Sorted(maps.Keys(unfit)), " ") + " "
 }
 
-// noteMove notes which node an instance is just moving away from.
+// noteMove notes the node that an instance is moving away from.
 func (p *planner) noteMove(i *api.Instance) {
 	switch {
 	case i.Previous != nil:
@@ -326,7 +341,7 @@ func (p *planner) noteMove(i *api.Instance) {
 	}
 }
 
-// setBusy keeps the first by name, so that what is explained does not depend on order.
+// setBusy keeps the first instance by name, so that explanations do not depend on the order.
 func (p *planner) setBusy(node string, i *api.Instance) {
 	ref, ok := p.busy[node]
 	if !ok || i.Service < ref.Service || i.Service == ref.Service && i.ID < ref.ID {
@@ -334,13 +349,12 @@ func (p *planner) setBusy(node string, i *api.Instance) {
 	}
 }
 
-// traces adds, sign times, what i takes up on nodes other than its own: all of it where
-// it still serves, and its storage where its data are.
-func (p *planner) traces(g *group, i *api.Instance, sign int64) {
+// takeElsewhere adds what i takes up on nodes other than its own, or removes it if sign is -1:
+// everything where it still serves, and its storage where its data are.
+func (p *planner) takeElsewhere(g *group, i *api.Instance, sign int64) {
 	if i.Previous != nil && i.Previous.Node != i.Node {
 		if n, ok := p.byID[i.Previous.Node]; ok {
-			p.nodes[n].take(g.needFor(i.Desired == api.DesiredStopped), sign)
-			p.nodes[n].load.add(g.load, sign)
+			p.nodes[n].take(g.needFor(i.Desired == api.DesiredStopped), g.load, sign)
 			if g.counted != nil {
 				g.count(n, int32(sign))
 			}
@@ -350,6 +364,6 @@ func (p *planner) traces(g *group, i *api.Instance, sign int64) {
 		return
 	}
 	if n, ok := p.byID[i.DataNode]; ok {
-		p.nodes[n].take(amounts{storage: g.need.storage}, sign)
+		p.nodes[n].take(amounts{storage: g.need.storage}, load{}, sign)
 	}
 }

@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"crypto"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/sha256"
@@ -10,6 +11,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"math/big"
 	"net/url"
 	"strings"
@@ -28,40 +30,22 @@ const (
 	dnsSuffix = ".node.tenement"
 )
 
-// CA is the certificate authority of a secret. Nodes with the same secret have the same,
-// byte by byte: what goes into it is fixed or derived, and Ed25519 signs without chance.
+// CA is the certificate authority of a secret. Nodes with the same secret have the same CA, byte by
+// byte: its contents are fixed or derived, and Ed25519 signatures are deterministic.
 type CA struct {
 	key         ed25519.PrivateKey
 	certificate *x509.Certificate
 	fingerprint string
 	web         *webCA // for the TLS port
-	webOnly     bool   // no client is so old that it trusts the CA alone
+	webOnly     bool   // every client trusts web; see mark
 }
 
 // CA derives the secret's certificate authority.
 func (s Secret) CA() (*CA, error) {
 	key := ed25519.NewKeyFromSeed(s.derive("ca", ed25519.SeedSize))
-	pub := key.Public().(ed25519.PublicKey)
-	keyID := sha256.Sum256(pub)
-	// Nothing is left to a default of crypto/x509, which may change. The id in the subject
-	// tells the CAs of two secrets apart where TLS names them by subject.
-	template := &x509.Certificate{
-		SerialNumber:          big.NewInt(1),
-		Subject:               pkix.Name{CommonName: "tenement cluster " + s.ID()},
-		NotBefore:             time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
-		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		MaxPathLenZero:        true,
-		KeyUsage:              x509.KeyUsageCertSign,
-		SubjectKeyId:          keyID[:20],
-		SignatureAlgorithm:    x509.PureEd25519,
-	}
-	der, err := x509.CreateCertificate(nil, template, template, pub, key)
-	if err != nil {
-		return nil, fmt.Errorf("make CA certificate: %w", err)
-	}
-	cert, err := x509.ParseCertificate(der)
+	template := authority("tenement cluster "+s.ID(), key.Public().(ed25519.PublicKey), x509.PureEd25519)
+	template.MaxPathLenZero = true
+	cert, err := sign(nil, template, template, key, key)
 	if err != nil {
 		return nil, fmt.Errorf("make CA certificate: %w", err)
 	}
@@ -70,6 +54,45 @@ func (s Secret) CA() (*CA, error) {
 		return nil, err
 	}
 	return &CA{key: key, certificate: cert, fingerprint: Fingerprint(cert), web: web, webOnly: s.isMarked()}, nil
+}
+
+// authority returns the template of a CA's certificate. It leaves nothing to a default of
+// crypto/x509, which may change. TLS names CAs by their subject, so the name must tell the CAs of
+// two secrets apart.
+func authority(name string, publicKey []byte, signature x509.SignatureAlgorithm) *x509.Certificate {
+	keyID := sha256.Sum256(publicKey)
+	return &x509.Certificate{
+		SerialNumber:          big.NewInt(1),
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
+		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		SubjectKeyId:          keyID[:20],
+		SignatureAlgorithm:    signature,
+	}
+}
+
+// leaf returns the template of a certificate that is made now.
+func leaf(now time.Time, usages ...x509.ExtKeyUsage) *x509.Certificate {
+	return &x509.Certificate{
+		NotBefore:             now.Add(-certificateBackdate),
+		NotAfter:              now.Add(certificateLife - certificateBackdate),
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageDigitalSignature,
+		ExtKeyUsage:           usages,
+	}
+}
+
+// sign makes a certificate for the holder's key, signed by the issuer. Without randomness it is
+// the same each time.
+func sign(random io.Reader, template, issuer *x509.Certificate, holder, signer crypto.Signer) (*x509.Certificate, error) {
+	der, err := x509.CreateCertificate(random, template, issuer, holder.Public(), signer)
+	if err != nil {
+		return nil, err
+	}
+	return x509.ParseCertificate(der)
 }
 
 // Certificate returns the CA's own certificate, which must not be changed.
@@ -84,43 +107,32 @@ func Fingerprint(cert *x509.Certificate) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Mint makes a certificate, with a new key, by which the node proves its id both as client
-// and as server. The chain it presents ends with the CA, for a joiner who knows only the
-// CA's fingerprint.
+// Mint makes a certificate, with a new key, by which the node proves its id both as client and as
+// server. Its chain includes the CA, because a joining node knows only the CA's fingerprint.
 func (c *CA) Mint(nodeID string, now time.Time) (*tls.Certificate, error) {
 	if err := CheckNodeID(nodeID); err != nil {
 		return nil, fmt.Errorf("make node certificate: %w", err)
 	}
-	pub, key, err := ed25519.GenerateKey(rand.Reader)
+	_, key, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, fmt.Errorf("make node certificate: %w", err)
 	}
-	template := &x509.Certificate{
-		Subject:               pkix.Name{CommonName: nodeID},
-		URIs:                  []*url.URL{{Scheme: uriScheme, Host: uriHost, Path: "/" + nodeID}},
-		DNSNames:              []string{DNSName(nodeID), "*." + DNSName(nodeID)},
-		NotBefore:             now.Add(-certificateBackdate),
-		NotAfter:              now.Add(certificateLife - certificateBackdate),
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, c.certificate, pub, c.key)
+	template := leaf(now, x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth)
+	template.Subject = pkix.Name{CommonName: nodeID}
+	template.URIs = []*url.URL{{Scheme: uriScheme, Host: uriHost, Path: "/" + nodeID}}
+	template.DNSNames = []string{DNSName(nodeID), "*." + DNSName(nodeID)}
+	cert, err := sign(rand.Reader, template, c.certificate, key, c.key)
 	if err != nil {
 		return nil, fmt.Errorf("make node certificate: %w", err)
 	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, fmt.Errorf("make node certificate: %w", err)
-	}
-	return &tls.Certificate{Certificate: [][]byte{der, c.certificate.Raw}, PrivateKey: key, Leaf: leaf}, nil
+	return &tls.Certificate{Certificate: [][]byte{cert.Raw, c.certificate.Raw}, PrivateKey: key, Leaf: cert}, nil
 }
 
-// DNSName returns the name by which TLS checks that a server is the wanted node. Each
-// name one label longer is the node's too, so that a client can put a hint in front.
+// DNSName returns the name by which TLS checks that a server is the wanted node. The certificate
+// also holds for names with one label more, so that a client can put a hint in front.
 func DNSName(nodeID string) string { return nodeID + dnsSuffix }
 
-// NodeID returns the id of the node that a certificate, which has been verified, is for.
+// NodeID returns the node's id in a certificate, which must have been verified.
 func NodeID(cert *x509.Certificate) (string, error) {
 	if len(cert.URIs) != 1 {
 		return "", fmt.Errorf("read node certificate: it has %d URIs instead of one", len(cert.URIs))
@@ -136,7 +148,7 @@ func NodeID(cert *x509.Certificate) (string, error) {
 	return id, nil
 }
 
-// CheckNodeID reports whether a node's id can stand in a certificate: as a UUID can.
+// CheckNodeID returns an error unless a node's id can stand in a certificate, as a UUID can.
 func CheckNodeID(id string) error {
 	ok := len(id) >= 1 && len(id) <= 63 && id[0] != '-' && id[len(id)-1] != '-'
 	for i := 0; ok && i < len(id); i++ {

@@ -2,12 +2,14 @@ package secret
 
 import (
 	"crypto/tls"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 )
 
-// Certificates are one node's certificates, one for each secret of its keyring. They are
-// renewed when they are asked for: TLS asks at every handshake.
+// Certificates are one node's certificates, one for each secret of its keyring. They are renewed in
+// For, which is called at every handshake.
 type Certificates struct {
 	keyring *Keyring
 	nodeID  string
@@ -25,17 +27,11 @@ func NewCertificates(k *Keyring, nodeID string, now func() time.Time) (*Certific
 	return &Certificates{keyring: k, nodeID: nodeID, now: now, minted: map[string]*tls.Certificate{}}, nil
 }
 
-// For returns the node's certificate of the first CA that trusted accepts, or of the
-// primary one if it accepts none.
+// For returns the node's certificate of the first CA that trusted accepts, or of the primary CA if
+// it accepts none.
 func (c *Certificates) For(trusted func(*CA) bool) (*tls.Certificate, error) {
 	cas := c.keyring.CAs()
-	ca := cas[0]
-	for _, candidate := range cas {
-		if trusted(candidate) {
-			ca = candidate
-			break
-		}
-	}
+	ca := cas[max(0, slices.IndexFunc(cas, trusted))]
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.now()
@@ -46,19 +42,15 @@ func (c *Certificates) For(trusted func(*CA) bool) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Those of removed secrets go with the next that is made.
-	keep := map[string]*tls.Certificate{ca.fingerprint: cert}
-	for _, other := range cas {
-		if old := c.minted[other.fingerprint]; old != nil && other != ca {
-			keep[other.fingerprint] = old
-		}
-	}
-	c.minted = keep
+	maps.DeleteFunc(c.minted, func(fingerprint string, _ *tls.Certificate) bool { // of removed secrets
+		return !slices.ContainsFunc(cas, func(ca *CA) bool { return ca.fingerprint == fingerprint })
+	})
+	c.minted[ca.fingerprint] = cert
 	return cert, nil
 }
 
-// fresh reports whether a certificate need not be replaced yet. One from the future was
-// made before the clock was put right.
+// fresh reports whether a certificate need not be replaced yet. A certificate from the future was
+// made before the clock was corrected, and is replaced.
 func fresh(cert *tls.Certificate, now time.Time) bool {
 	age := now.Sub(cert.Leaf.NotBefore)
 	return age >= 0 && age < certificateRenewal

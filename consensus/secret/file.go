@@ -13,8 +13,8 @@ import (
 // maxFile bounds what is read of a file that should hold one or two secrets.
 const maxFile = 4096
 
-// Load reads a keyring: one secret a line, the primary first. A file that others could
-// read is refused, as what it holds must be taken for known to them.
+// Load reads a keyring: one secret a line, the primary first. It refuses a file that other users can
+// read, because they may know the secrets.
 func Load(path string) (*Keyring, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -68,7 +68,7 @@ func checkFile(path string, info os.FileInfo) error {
 	return nil
 }
 
-// Save writes the keyring so that after a crash the file is the old one or the new one.
+// Save writes the keyring. After a crash the file is either the old or the new one.
 func (k *Keyring) Save(path string) error {
 	var text strings.Builder
 	for _, s := range k.Secrets() {

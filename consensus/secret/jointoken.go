@@ -24,8 +24,8 @@ const (
 	ticketPrefix = "tent_"
 )
 
-// JoinToken is what a new node needs to become one of a cluster's: where to ask, how to
-// know whom it asks, and either the cluster's secret or a ticket for it.
+// JoinToken holds what a new node needs to join a cluster: addresses of the cluster, the
+// fingerprint of its CA, and either its secret or a ticket for that.
 type JoinToken struct {
 	Addresses []string // peer addresses, host:port, 1 to 8
 	CA        string   // fingerprint of the cluster's CA
@@ -33,8 +33,8 @@ type JoinToken struct {
 	Ticket    Ticket   // zero in a token that holds the secret
 }
 
-// Ticket stands for a cluster's secret in a join token that is short-lived or limited in
-// its uses. The cluster stores its id and its hash. It prints as its id.
+// Ticket takes the place of the cluster's secret in a join token that expires or has limited uses.
+// The cluster stores the ticket's id and hash. It prints as its id.
 type Ticket struct {
 	id     [idSize]byte
 	secret [size]byte
@@ -62,17 +62,16 @@ func ParseTicket(id, secret string) (Ticket, error) {
 	return Ticket{id: [idSize]byte(rawID), secret: [size]byte(raw)}, nil
 }
 
-// ID returns 12 hex digits to look the ticket up by. They are safe to show.
+// ID returns 12 hex digits that name the ticket. They are safe to show.
 func (t Ticket) ID() string { return hex.EncodeToString(t.id[:]) }
 
-// Hash returns the SHA-256 by which the cluster recognises the ticket; to be compared in
-// constant time.
+// Hash returns the SHA-256 by which the cluster recognises the ticket. Compare it in constant time.
 func (t Ticket) Hash() [32]byte { return sha256.Sum256(append(t.id[:], t.secret[:]...)) }
 
-// Reveal returns the ticket's secret, to be shown to the cluster alone.
+// Reveal returns the ticket's secret. Show it only to the cluster.
 func (t Ticket) Reveal() string { return encoding.EncodeToString(t.secret[:]) }
 
-// IsZero reports whether t is no ticket.
+// IsZero reports whether t is the zero value, which is no ticket.
 func (t Ticket) IsZero() bool { return t == Ticket{} }
 
 // String returns the ticket's id and a placeholder.
@@ -87,7 +86,7 @@ func (t Ticket) LogValue() slog.Value { return slog.StringValue(t.String()) }
 // MarshalText returns the ticket's id and a placeholder.
 func (t Ticket) MarshalText() ([]byte, error) { return []byte(t.String()), nil }
 
-// Reveal returns the text that [ParseJoinToken] reads, for the operator who asked for it.
+// Reveal returns the token's text, for the operator who asked for it. [ParseJoinToken] reads it.
 func (t JoinToken) Reveal() (string, error) {
 	if t.Secret.IsZero() == t.Ticket.IsZero() {
 		return "", errors.New("make join token: it needs either a secret or a ticket")
@@ -122,8 +121,7 @@ func (t JoinToken) Reveal() (string, error) {
 	return joinPrefix + encoding.EncodeToString(b.Bytes()), nil
 }
 
-// ParseJoinToken reads a join token's text. Its errors say what is wrong and repeat
-// nothing of it.
+// ParseJoinToken reads a join token's text. Its errors repeat nothing of the text.
 func ParseJoinToken(text string) (JoinToken, error) {
 	t, err := parseJoinToken(text)
 	if err != nil {
@@ -147,7 +145,7 @@ func parseJoinToken(text string) (t JoinToken, err error) {
 	if len(raw) < checkSize || !bytes.Equal(raw[len(raw)-checkSize:], checksum(joinPrefix, raw[:len(raw)-checkSize])) {
 		return t, errors.New("it is cut short or a character is wrong: its checksum does not match")
 	}
-	// From here on the token is as somebody made it.
+	// The checksum matches, so later errors are not typing errors.
 	r := reader{b: raw[:len(raw)-checkSize]}
 	if v := r.byte(); v != joinVersion {
 		return t, fmt.Errorf("it has version %d, this build knows %d", v, joinVersion)
@@ -189,7 +187,7 @@ func parseJoinToken(text string) (t JoinToken, err error) {
 	return t, nil
 }
 
-// checkAddress reports whether a is host:port. Its errors do not repeat it.
+// checkAddress returns an error unless a is host:port. The error does not repeat a.
 func checkAddress(a string) error {
 	if len(a) > maxAddress {
 		return fmt.Errorf("it has more than %d bytes", maxAddress)
@@ -209,7 +207,7 @@ func checkAddress(a string) error {
 	return nil
 }
 
-// reader takes bytes off a slice; once there are too few it is bad and gives zeros.
+// reader takes bytes off a slice. Once there are too few it sets bad and returns zeros.
 type reader struct {
 	b   []byte
 	bad bool

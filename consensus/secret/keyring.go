@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// maxSecrets is how many secrets can be live: the one in use and, while it is being
-// replaced, the one before or after it.
+// maxSecrets bounds the secrets in a keyring: the one in use and, while it is being replaced, its
+// successor or predecessor.
 const maxSecrets = 2
 
 // Keyring holds one or two secrets. The first, the primary, signs and seals; all of them
@@ -73,8 +73,8 @@ func (k *Keyring) Secrets() []Secret {
 // IDs returns the ids of the secrets, the primary's first.
 func (k *Keyring) IDs() []string { return each(k, func(key *key) string { return key.id }) }
 
-// GossipKeys returns the keys for memberlist, the primary first: it encrypts with that one
-// and reads all.
+// GossipKeys returns the keys for memberlist, the primary first. memberlist encrypts with that one
+// and decrypts with all.
 func (k *Keyring) GossipKeys() [][]byte {
 	return each(k, func(key *key) []byte { return slices.Clone(key.gossip) })
 }
@@ -91,15 +91,15 @@ func (k *Keyring) Pool() *x509.CertPool {
 	return pool
 }
 
-// Changed returns a channel that is closed by the next change. Who follows the keyring
-// takes the channel first and reads then.
+// Changed returns a channel that the next change closes. To miss no change, get the channel before
+// reading the keyring.
 func (k *Keyring) Changed() <-chan struct{} {
 	k.mu.RLock()
 	defer k.mu.RUnlock()
 	return k.changed
 }
 
-// Add makes a secret trusted. One that is there already changes nothing.
+// Add makes a secret trusted. Adding one that is there changes nothing.
 func (k *Keyring) Add(s Secret) error {
 	derived, err := deriveKey(s)
 	if err != nil {
@@ -133,8 +133,8 @@ func (k *Keyring) Use(id string) error {
 	return nil
 }
 
-// Remove makes the secret with the given id worthless here. It can't be the primary one.
-// One that is not there changes nothing.
+// Remove removes the secret with the given id, which can't be the primary one. Removing one that is
+// not there changes nothing.
 func (k *Keyring) Remove(id string) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -148,7 +148,7 @@ func (k *Keyring) Remove(id string) error {
 	return nil
 }
 
-// index finds a key by id, or returns -1. The caller holds k.mu, or has k to itself.
+// index finds a key by id, or returns -1. The caller holds k.mu, or is the only user of k.
 func (k *Keyring) index(id string) int {
 	return slices.IndexFunc(k.keys, func(key *key) bool { return key.id == id })
 }

@@ -8,14 +8,14 @@ import (
 	"fmt"
 )
 
-// A sealed value is: the version, the id of its secret, a random nonce, the ciphertext
-// with its tag. Version and id are authenticated together with the context.
+// A sealed value consists of the version, the id of its secret, a random nonce, and the ciphertext
+// with its tag. The tag also authenticates version, id and context.
 const (
 	sealVersion    = 1
 	sealHeaderSize = 1 + idSize
 )
 
-// ErrSealed is what Open returns for a value that it can't open.
+// ErrSealed is wrapped by the errors of [Keyring.Open].
 var ErrSealed = errors.New("sealed value can't be opened")
 
 func newSeal(s Secret) (cipher.AEAD, error) {
@@ -31,17 +31,17 @@ func newSeal(s Secret) (cipher.AEAD, error) {
 	return aead, nil
 }
 
-// Seal encrypts plaintext with the primary secret. Only Open with the same context opens
-// it: what the value is and whose, so that no sealed value can be put in another's place.
+// Seal encrypts plaintext with the primary secret. Only Open with the same context opens it. The
+// context says what the value is and whose, so that no sealed value can replace another.
 func (k *Keyring) Seal(plaintext, context []byte) []byte {
 	key := k.snapshot()[0]
-	header := append([]byte{sealVersion}, mustHex(key.id)...)
+	header, _ := hex.AppendDecode([]byte{sealVersion}, []byte(key.id)) // made by EncodeToString
 	sealed := make([]byte, len(header), len(header)+len(plaintext)+key.seal.Overhead())
 	copy(sealed, header)
 	return key.seal.Seal(sealed, nil, plaintext, append(header, context...)) //nolint:gosec // the nonce is made by the AEAD
 }
 
-// Open returns the plaintext of what Seal returned, on this node or another, with any
+// Open returns the plaintext of a value that Seal returned, on this node or another, with any
 // secret of the keyring. It fails with [ErrSealed].
 func (k *Keyring) Open(sealed, context []byte) ([]byte, error) {
 	if len(sealed) < sealHeaderSize {
@@ -65,19 +65,11 @@ func (k *Keyring) Open(sealed, context []byte) ([]byte, error) {
 	return nil, fmt.Errorf("%w: it needs the secret %s, which is not in the keyring", ErrSealed, id)
 }
 
-// SealedWith returns the id of the secret that a value was sealed with, so that values can
-// be sealed anew before a secret is removed; "" for what is no sealed value.
+// SealedWith returns the id of the secret that a value was sealed with; "" if it is no sealed value.
+// Before a secret is removed, the values sealed with it have to be sealed again.
 func SealedWith(sealed []byte) string {
 	if len(sealed) < sealHeaderSize || sealed[0] != sealVersion {
 		return ""
 	}
 	return hex.EncodeToString(sealed[1:sealHeaderSize])
-}
-
-func mustHex(id string) []byte {
-	b, err := hex.DecodeString(id)
-	if err != nil {
-		panic(fmt.Sprintf("id %q: %v", id, err)) // ids are made by EncodeToString
-	}
-	return b
 }

@@ -27,7 +27,7 @@ const (
 // encoding is strict, so that one secret has one text.
 var encoding = base64.RawURLEncoding.Strict()
 
-// decode reads base64url. The package that does it would skip line breaks.
+// decode reads base64url. It refuses line breaks, which encoding/base64 would skip.
 func decode(text string) ([]byte, error) {
 	if strings.ContainsAny(text, "\r\n") {
 		return nil, errors.New("line break")
@@ -35,9 +35,9 @@ func decode(text string) ([]byte, error) {
 	return encoding.DecodeString(text)
 }
 
-// Secret is a cluster's secret: 256 bits, of which 224 are random, in old clusters all. Whoever has it is the cluster. The zero
-// value is no secret. However it is printed, logged or encoded, it shows nothing of
-// itself; [Secret.Reveal] is the one way to its text.
+// Secret is a cluster's secret. It has 256 bits, of which 224 are random, or all in old clusters.
+// Its holder can do whatever the cluster can. The zero value is no secret. Printing, logging and
+// encoding show only a placeholder; [Secret.Reveal] alone returns the text.
 type Secret struct{ b [size]byte }
 
 // New makes a secret from a source of random bytes, crypto/rand.Reader outside of tests.
@@ -49,7 +49,7 @@ func New(rand io.Reader) (Secret, error) {
 	return s.marked(), nil
 }
 
-// Parse reads a secret's text. Its errors say what is wrong and repeat nothing of it.
+// Parse reads a secret's text. Its errors repeat nothing of the text.
 func Parse(text string) (Secret, error) {
 	rest, ok := strings.CutPrefix(text, prefix)
 	if !ok {
@@ -72,8 +72,8 @@ func Parse(text string) (Secret, error) {
 	return s, nil
 }
 
-// Reveal returns the text that [Parse] reads: for the secret's file and for the operator
-// who asked for it.
+// Reveal returns the secret's text, for its file and for the operator who asked for it. [Parse]
+// reads it.
 func (s Secret) Reveal() string {
 	return prefix + encoding.EncodeToString(append(s.b[:], checksum(prefix, s.b[:])...))
 }
@@ -81,7 +81,7 @@ func (s Secret) Reveal() string {
 // ID returns 12 hex digits that name the secret. They are safe to show.
 func (s Secret) ID() string { return hex.EncodeToString(s.derive("id", idSize)) }
 
-// IsZero reports whether s is no secret.
+// IsZero reports whether s is the zero value, which is no secret.
 func (s Secret) IsZero() bool { return s.Equal(Secret{}) }
 
 // Equal compares in constant time.
@@ -105,11 +105,12 @@ func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 // MarshalJSON returns a placeholder.
 func (s Secret) MarshalJSON() ([]byte, error) { return []byte(`"` + s.String() + `"`), nil }
 
-// derive returns n bytes that only a holder of the secret can compute, others for each purpose.
+// derive returns n bytes that only a holder of the secret can compute, different ones for each
+// purpose.
 func (s Secret) derive(purpose string, n int) []byte {
 	b, err := hkdf.Key(sha256.New, s.b[:], nil, "tenement v1 "+purpose, n)
 	if err != nil {
-		panic(fmt.Sprintf("derive %s: %v", purpose, err)) // only for an n beyond 255 hashes
+		panic(fmt.Sprintf("derive %s: %v", purpose, err)) // only if n is more than 255 hashes
 	}
 	return b
 }

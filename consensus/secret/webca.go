@@ -4,26 +4,21 @@ import (
 	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
-	"crypto/sha256"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"fmt"
-	"math/big"
-	"time"
 )
 
 // The TLS port is for programs of all kinds, and the verifiers of Windows, macOS and browsers
-// take no Ed25519. So certificates for it are signed by an authority of their own, with keys
-// on P-256. The peer port knows nothing of it.
+// don't support Ed25519. So an authority of its own, with keys on P-256, signs certificates for
+// that port. The peer port does not use it.
 //
-// Clients of clusters that are older than that authority trust the CA alone, which allows
-// none between itself and a certificate (its path length is 0), so that it can't vouch for
-// the new one. For them the CA goes on signing, until the secret is replaced, when everybody
-// has to fetch what he trusts anew. mark tells the secrets of which no client is so old.
+// Clients of clusters that are older than this authority trust only the CA. The CA can't vouch for
+// the authority: its path length is 0, which allows no authority below it. So for these clients the
+// CA itself goes on signing until the secret is replaced, when all clients have to fetch the new
+// certificates. A secret with the mark has no such clients.
 var mark = []byte("web2")
 
-// marked returns the secret with the mark in the place of its last bytes: 224 random bits
-// are left.
+// marked returns the secret with the mark instead of its last bytes, which leaves 224 random bits.
 func (s Secret) marked() Secret {
 	copy(s.b[size-len(mark):], mark)
 	return s
@@ -31,8 +26,8 @@ func (s Secret) marked() Secret {
 
 func (s Secret) isMarked() bool { return bytes.HasSuffix(s.b[:], mark) }
 
-// webCA is the authority for the TLS port. All nodes with a secret derive the same, byte by
-// byte: without randomness ECDSA signs as RFC 6979 says.
+// webCA is the authority for the TLS port. All nodes with a secret derive the same one, byte by
+// byte: without randomness, ECDSA signatures are those of RFC 6979.
 type webCA struct {
 	key         *ecdsa.PrivateKey
 	certificate *x509.Certificate
@@ -47,23 +42,8 @@ func (s Secret) webCA() (*webCA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make web CA: %w", err)
 	}
-	keyID := sha256.Sum256(public)
-	template := &x509.Certificate{ // nothing is left to a default, as in Secret.CA
-		SerialNumber:          big.NewInt(1),
-		Subject:               pkix.Name{CommonName: "tenement cluster " + s.ID() + " web"},
-		NotBefore:             time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC),
-		NotAfter:              time.Date(2120, 1, 1, 0, 0, 0, 0, time.UTC),
-		IsCA:                  true,
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageCertSign,
-		SubjectKeyId:          keyID[:20],
-		SignatureAlgorithm:    x509.ECDSAWithSHA256,
-	}
-	der, err := x509.CreateCertificate(nil, template, template, key.Public(), key)
-	if err != nil {
-		return nil, fmt.Errorf("make web CA: %w", err)
-	}
-	cert, err := x509.ParseCertificate(der)
+	template := authority("tenement cluster "+s.ID()+" web", public, x509.ECDSAWithSHA256)
+	cert, err := sign(nil, template, template, key, key)
 	if err != nil {
 		return nil, fmt.Errorf("make web CA: %w", err)
 	}

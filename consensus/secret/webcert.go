@@ -19,17 +19,11 @@ import (
 	"time"
 )
 
-// MintWeb makes a certificate, with a new key, for a port that users' programs talk to:
-// it names hosts, and nothing that the peer port would take for a node. Names that are
-// addresses become such. An old one is signed by the CA itself, for clients that know no other.
-func (c *CA) MintWeb(names []string, old bool, now time.Time) (*tls.Certificate, error) {
-	template := &x509.Certificate{
-		NotBefore:             now.Add(-certificateBackdate),
-		NotAfter:              now.Add(certificateLife - certificateBackdate),
-		BasicConstraintsValid: true,
-		KeyUsage:              x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-	}
+// mintWeb makes a certificate, with a new key, for a port that users' programs connect to. The
+// names are hosts or IP addresses, never one that the peer port would take for a node. An old
+// certificate is signed by the CA itself, for clients that trust only that; see mark.
+func (c *CA) mintWeb(names []string, old bool, now time.Time) (*tls.Certificate, error) {
+	template := leaf(now, x509.ExtKeyUsageServerAuth)
 	for _, name := range names {
 		if ip := net.ParseIP(name); ip != nil {
 			template.IPAddresses = append(template.IPAddresses, ip)
@@ -43,7 +37,7 @@ func (c *CA) MintWeb(names []string, old bool, now time.Time) (*tls.Certificate,
 	if len(names) == 0 {
 		return nil, errors.New("make web certificate: it would be for no name")
 	}
-	// No common name: it may be longer than one can be, and nobody reads it.
+	// There is no common name: a host's name may be too long for it, and nobody reads it.
 	template.Subject = pkix.Name{Organization: []string{"tenement"}}
 	issuer, signer := c.web.certificate, crypto.Signer(c.web.key)
 	var key crypto.Signer
@@ -57,19 +51,15 @@ func (c *CA) MintWeb(names []string, old bool, now time.Time) (*tls.Certificate,
 	if err != nil {
 		return nil, fmt.Errorf("make web certificate: %w", err)
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), signer)
+	cert, err := sign(rand.Reader, template, issuer, key, signer)
 	if err != nil {
 		return nil, fmt.Errorf("make web certificate: %w", err)
 	}
-	leaf, err := x509.ParseCertificate(der)
-	if err != nil {
-		return nil, fmt.Errorf("make web certificate: %w", err)
-	}
-	return &tls.Certificate{Certificate: [][]byte{der, issuer.Raw}, PrivateKey: key, Leaf: leaf}, nil
+	return &tls.Certificate{Certificate: [][]byte{cert.Raw, issuer.Raw}, PrivateKey: key, Leaf: cert}, nil
 }
 
-// CheckWebName reports whether a DNS name, or a wildcard, may stand in a web certificate:
-// not one by which nodes know each other.
+// CheckWebName returns an error unless a DNS name, or a wildcard, may stand in a web certificate.
+// The names by which nodes identify each other may not.
 func CheckWebName(name string) error {
 	labels := strings.Split(strings.TrimPrefix(name, "*."), ".")
 	ok := len(name) <= 253
@@ -88,16 +78,16 @@ func CheckWebName(name string) error {
 	return nil
 }
 
-// WebCertificates are the web certificates of one node. They are signed by the primary
-// secret's CA, and renewed when they are asked for: TLS asks at every handshake.
+// WebCertificates are the web certificates of one node. The primary secret's CA signs them. They
+// are renewed in For, which TLS calls at every handshake.
 type WebCertificates struct {
 	keyring *Keyring
 	names   []string
 	now     func() time.Time
 
 	mu     sync.Mutex
-	minted map[bool]*tls.Certificate // by whether it is an old one
-	by     *CA
+	minted map[bool]*tls.Certificate // by whether it is an old one; see mintWeb
+	by     *CA                       // that signed them
 }
 
 // NewWebCertificates returns certificates for the given DNS names and addresses.
@@ -105,9 +95,9 @@ func NewWebCertificates(k *Keyring, names []string, now func() time.Time) *WebCe
 	return &WebCertificates{keyring: k, names: names, now: now}
 }
 
-// Get returns the certificate to present to a client, or to any if hello is nil. Where some
-// may trust the CA alone, all who understand its signature get that.
-func (w *WebCertificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+// For returns the certificate to present to a client, or to any client if hello is nil. If some
+// clients may trust only the CA itself, all that support its signature get an old certificate.
+func (w *WebCertificates) For(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	ca, now := w.keyring.CAs()[0], w.now()
@@ -118,7 +108,7 @@ func (w *WebCertificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, err
 	if cert := w.minted[old]; cert != nil && fresh(cert, now) {
 		return cert, nil
 	}
-	cert, err := ca.MintWeb(w.names, old, now)
+	cert, err := ca.mintWeb(w.names, old, now)
 	if err != nil {
 		return nil, err
 	}
@@ -126,8 +116,8 @@ func (w *WebCertificates) Get(hello *tls.ClientHelloInfo) (*tls.Certificate, err
 	return cert, nil
 }
 
-// PEM returns the certificates of all authorities that sign for TLS ports, the primary
-// secret's first, for whoever is to trust what they sign. They are no secret.
+// PEM returns the certificates of all authorities that sign for TLS ports, the primary secret's
+// first. Clients that are to trust these ports need them. They are not secret.
 func (k *Keyring) PEM() []byte {
 	var out []byte
 	for _, ca := range k.CAs() {

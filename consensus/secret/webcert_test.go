@@ -23,7 +23,7 @@ func TestWebCertificate(t *testing.T) {
 }
 
 func checkWeb(t *testing.T, ca *CA, old bool, root *x509.Certificate) {
-	cert, err := ca.MintWeb([]string{"localhost", "*.example.com", "127.0.0.1", "::1"}, old, start)
+	cert, err := ca.mintWeb([]string{"localhost", "*.example.com", "127.0.0.1", "::1"}, old, start)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestWhoGetsWhichWebCertificate(t *testing.T) {
 		{"a browser", fixed(1).marked(), one, x509.ECDSA},
 	} {
 		certs := NewWebCertificates(keyring(t, tc.secret), []string{"localhost"}, func() time.Time { return start })
-		got, err := certs.Get(&tls.ClientHelloInfo{SignatureSchemes: tc.knows})
+		got, err := certs.For(&tls.ClientHelloInfo{SignatureSchemes: tc.knows})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,7 +85,7 @@ func TestWhoGetsWhichWebCertificate(t *testing.T) {
 				t.Errorf("%s: got a %s certificate, %v, want %s", tc.name, c.PublicKeyAlgorithm, err, tc.want)
 			}
 		}
-		if again, err := certs.Get(&tls.ClientHelloInfo{SignatureSchemes: tc.knows}); again != got || err != nil {
+		if again, err := certs.For(&tls.ClientHelloInfo{SignatureSchemes: tc.knows}); again != got || err != nil {
 			t.Errorf("%s: another certificate for each handshake", tc.name)
 		}
 	}
@@ -103,11 +103,11 @@ func TestWebNamesThatAreRefused(t *testing.T) {
 		"", "*", "*.", "a..b", "A", "a b", "-a", "a-", "a.*", "*.*.a", "a/b", "a:1", "ä", strings.Repeat("a", 64), strings.Repeat("a.", 127) + "a",
 		DNSName(nodeID), "*." + DNSName(nodeID), "*.node.tenement", "node.tenement",
 	} {
-		if _, err := ca.MintWeb([]string{"localhost", name}, false, start); err == nil {
+		if _, err := ca.mintWeb([]string{"localhost", name}, false, start); err == nil {
 			t.Errorf("%q was accepted", name)
 		}
 	}
-	if _, err := ca.MintWeb(nil, false, start); err == nil {
+	if _, err := ca.mintWeb(nil, false, start); err == nil {
 		t.Error("a certificate for nobody")
 	}
 }
@@ -117,7 +117,7 @@ func TestWebCertificatesAreRenewed(t *testing.T) {
 	certs := NewWebCertificates(k, []string{"localhost", net.IPv6loopback.String()}, func() time.Time { return now })
 	get := func() *x509.Certificate {
 		t.Helper()
-		c, err := certs.Get(nil)
+		c, err := certs.For(nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -159,13 +159,13 @@ func (c *client) operate(p *process, n *consensus.Node) bool {
 	}
 }
 
-// answered reports whether an answer reached the client.
-func answered(p *process, err error) bool { return err == nil && p.host.awake() && !p.isDead() }
+// reachedClient reports whether an answer reached the client.
+func reachedClient(p *process, err error) bool { return err == nil && p.host.awake() && !p.isDead() }
 
 func (c *client) putToken(ctx context.Context, p *process, n *consensus.Node) bool {
 	t := c.w.ledger.fresh()
 	_, err := n.PutToken(ctx, t, nil)
-	if !answered(p, err) {
+	if !reachedClient(p, err) {
 		return false
 	}
 	c.w.ledger.mu.Lock()
@@ -190,7 +190,7 @@ func (c *client) deleteToken(ctx context.Context, p *process, n *consensus.Node)
 	l.unsure[id] = true
 	l.mu.Unlock()
 	_, err := n.DeleteToken(ctx, id)
-	if !answered(p, err) {
+	if !reachedClient(p, err) {
 		return false
 	}
 	l.mu.Lock()
@@ -205,7 +205,7 @@ func (c *client) read(ctx context.Context, p *process, n *consensus.Node) bool {
 	promise := c.w.ledger.promised(c.rng, false)
 	returned := c.w.history.called(r, c.id, input{kind: read})
 	v, err := n.ConsistentView(ctx)
-	if !answered(p, err) {
+	if !reachedClient(p, err) {
 		returned(output{unknown: true})
 		return false
 	}
@@ -238,7 +238,7 @@ func (c *client) write(ctx context.Context, p *process, n *consensus.Node) bool 
 	in := input{kind: write, new: c.value()}
 	returned := c.w.history.called(r, c.id, in)
 	s, err := n.PutService(ctx, &api.Service{Name: r.name, Command: in.new}, nil)
-	if !answered(p, err) {
+	if !reachedClient(p, err) {
 		returned(output{unknown: true})
 		return false
 	}
@@ -265,11 +265,11 @@ func (c *client) swap(ctx context.Context, p *process, n *consensus.Node) bool {
 	r.mu.Unlock()
 	returned := c.w.history.called(r, c.id, in)
 	s, err := n.PutService(ctx, &api.Service{Name: r.name, Command: in.new}, &revision)
-	if api.CodeOf(err) == api.CodeStaleRevision && answered(p, nil) {
+	if api.CodeOf(err) == api.CodeStaleRevision && reachedClient(p, nil) {
 		returned(output{})
 		return true
 	}
-	if !answered(p, err) {
+	if !reachedClient(p, err) {
 		returned(output{unknown: true})
 		return false
 	}

@@ -90,12 +90,12 @@ func (d *disk) apply(c change) {
 		d.unsynced = append(d.unsynced, c)
 		return
 	}
-	d.settle()
+	d.syncOwed()
 	c(&d.synced)
 }
 
-// settle syncs what a disk that lies still owes.
-func (d *disk) settle() {
+// syncOwed syncs what a disk that lies still owes.
+func (d *disk) syncOwed() {
 	for _, c := range d.unsynced {
 		c(&d.synced)
 	}

@@ -115,12 +115,12 @@ func (w *world) scripted(follows bool) {
 		h.proc = &process{host: h, gone: make(chan struct{})}
 		h.proc.ctx, h.proc.cancel = context.WithCancel(w.ctx)
 		h.proc.transport = newTransport(h.proc)
-		w.wg.Go(func() { h.proc.agree(follows) })
+		w.wg.Go(func() { h.proc.playWillingPeer(follows) })
 	}
 }
 
-// agree plays a peer that grants every vote, and has every entry if it follows.
-func (p *process) agree(follows bool) {
+// playWillingPeer plays a peer that grants every vote, and has every entry if it follows.
+func (p *process) playWillingPeer(follows bool) {
 	for {
 		select {
 		case rpc := <-p.transport.consumer:

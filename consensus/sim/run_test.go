@@ -149,8 +149,9 @@ func (w *world) describe() {
 			continue
 		}
 		leader, _, _ := n.Leader()
-		w.logf("host %d: %s, term %d, index %d, leads: %t, leader %s, last contact %s ago", h.index, n.ID(), n.Term(), n.Index(),
-			n.IsLeader(), leader, h.clock.now().Sub(n.LastContact()))
+		asOf, stale := n.Stale()
+		w.logf("host %d: %s, term %d, index %d, leads: %t, leader %s, stale: %t, as of %s ago", h.index, n.ID(), n.Term(), n.Index(),
+			n.IsLeader(), leader, stale, h.clock.now().Sub(asOf))
 		for _, m := range n.Members() {
 			w.logf("    %+v", m)
 		}

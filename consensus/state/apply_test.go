@@ -73,7 +73,7 @@ func TestCreateRepeated(t *testing.T) {
 			return Command{PutService: &PutService{Service: testService("b", func(s *api.Service) { s.CreateKey, s.Health = key, change })}}
 		},
 		"instance": func(key, change string) Command {
-			return Command{PutInstance: &PutInstance{Instance: testInstance("app", "a", func(i *api.Instance) { i.CreateKey, i.Pin = key, change })}}
+			return Command{PutInstance: &PutInstance{Instance: testInstance("app", "a", func(i *api.Instance) { i.CreateKey, i.Pin = &key, change })}}
 		},
 		"fleet": func(key, change string) Command {
 			c := putFleet("app", "f", 1+len(change))

@@ -104,7 +104,7 @@ func BenchmarkInstanceMemory(b *testing.B) {
 // million is a state of a million instances on 1,000 nodes, each observed once.
 func million(tb testing.TB) *Store {
 	s := New()
-	r := restorer{data: newData(), weights: s.weights}
+	r := restorer{data: newData()}
 	r.index, r.stateVersion = 1, StateVersion
 	for n := range 1000 {
 		node := testNode(fmt.Sprintf("2f1b6f0e-0000-4000-8000-%012d", n))

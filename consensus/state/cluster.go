@@ -6,10 +6,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// DescribeNode is what a node says of itself, at each of its starts: everything of the
-// node but its Eligibility, which is the users', and its status, which is the leader's.
-// A new node brings an Eligibility. The name of a node that is neither down nor gone is
-// refused.
+// DescribeNode is what a node says of itself at each start: all of the node but its
+// Eligibility, which users write, and its status, which the leader writes. A new node brings
+// an Eligibility. The name of another node that is neither down nor gone is refused.
 type DescribeNode struct {
 	Node api.Node `json:"node"`
 }
@@ -21,8 +20,8 @@ type SetNode struct {
 	IfMatch     *uint64         `json:"if_match,omitempty"`
 }
 
-// NodeStatus is what the leader found out about a node. It has no effect if the status
-// that it replaces is not the one of Since: it was found out before something newer.
+// NodeStatus is what the leader found out about a node. It has no effect if the node's status
+// is not the one of Since any more: then something newer is known.
 type NodeStatus struct {
 	ID       string         `json:"id"`
 	Status   api.NodeStatus `json:"status"`
@@ -33,24 +32,24 @@ type NodeStatus struct {
 	Since time.Time `json:"since,omitzero"`
 }
 
-// NodeBehind is why a node does not follow what the cluster decides, as the leader found out;
-// without a Reason it does again.
+// NodeBehind is why a node does not follow what the cluster decides, as the leader found out.
+// An empty Reason says that it follows again.
 type NodeBehind struct {
 	ID     string `json:"id"`
 	Reason string `json:"reason,omitempty"`
 }
 
-// DeleteNode removes a node that is down or has left, or that has no instances. The
-// instances that it had are on no node then.
+// DeleteNode removes a node that is down or has left, or that has no instances. Its instances
+// are on no node then.
 type DeleteNode struct {
 	ID      string  `json:"id"`
 	IfMatch *uint64 `json:"if_match,omitempty"`
-	// DataLost has instances remember that their data were there: else an old copy on the node
-	// that they come to would pass for them.
+	// DataLost makes instances remember that their data were there. Otherwise an old copy on
+	// their next node would pass for the data.
 	DataLost bool `json:"data_lost,omitempty"`
 }
 
-// apply is kept as it was for the logs that hold it.
+// apply must stay as it is: old logs hold this command.
 func (c *PutNode) apply(t *txn) (any, error) {
 	n := c.Node
 	if have, ok := t.nodes.get(n.ID); ok {
@@ -176,7 +175,7 @@ func (c *DeleteNode) apply(t *txn) (any, error) {
 	for i := range t.moving.all() {
 		t.forgetNode(i, c)
 	}
-	for i := range t.onNode(c.ID) {
+	for i := range t.InstancesOn(c.ID) {
 		moved := *i
 		if moved.Node = ""; c.DataLost {
 			moved.DataNode = t.dataNode(i)
@@ -189,7 +188,7 @@ func (c *DeleteNode) apply(t *txn) (any, error) {
 	return have.spec, nil
 }
 
-// forgetNode ends the part that a removed node has in the move of an instance.
+// forgetNode removes a deleted node from the move of an instance.
 func (t *txn) forgetNode(i *api.Instance, c *DeleteNode) {
 	serves, hasData := i.Previous != nil && i.Previous.Node == c.ID, i.DataNode == c.ID && !c.DataLost
 	ending := i.Ending != nil && i.Ending.Node == c.ID

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"reflect"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -16,8 +17,8 @@ import (
 const Version = 1
 
 // ErrUnreadable is wrapped by the error of a command, or a snapshot, that this build
-// can't decode: it was written by a newer one, or damaged. Such a node must stop: to
-// skip a command that others apply would make it another state than theirs.
+// can't decode: a newer one wrote it, or it is damaged. Such a node must stop. If it skipped
+// a command that others apply, its state would differ from theirs.
 var ErrUnreadable = errors.New("written by a newer version, or damaged")
 
 // Command is one change of the state. Exactly one of the pointers is set.
@@ -50,15 +51,29 @@ type Command struct {
 	UseJoinToken    *UseJoinToken    `json:"use_join_token,omitempty"`
 	PutSecret       *PutSecret       `json:"put_secret,omitempty"`
 	PutSealed       *PutSealed       `json:"put_sealed,omitempty"`
+	Reseal          *Reseal          `json:"reseal,omitempty"`
 	PutRoute        *PutRoute        `json:"put_route,omitempty"`
 	DeleteRoute     *DeleteRoute     `json:"delete_route,omitempty"`
 	Roll            *Roll            `json:"roll,omitempty"`
+	Deploy          *Deploy          `json:"deploy,omitempty"`
+	Steer           *Steer           `json:"steer,omitempty"`
+	Rollback        *Rollback        `json:"rollback,omitempty"`
+	DeployOne       *DeployOne       `json:"deploy_one,omitempty"`
 	EndRetired      *EndRetired      `json:"end_retired,omitempty"`
 	ChangeRoutes    *ChangeRoutes    `json:"change_routes,omitempty"`
 	ForgetData      *ForgetData      `json:"forget_data,omitempty"`
+	ReportReplicas  *ReportReplicas  `json:"report_replicas,omitempty"`
 	Adopt           *Adopt           `json:"adopt,omitempty"`
+	PutBundle       *PutBundle       `json:"put_bundle,omitempty"`
+	ForgetBundles   *ForgetBundles   `json:"forget_bundles,omitempty"`
+	RestoreData     *RestoreData     `json:"restore_data,omitempty"`
 
-	// Remember has names keep the data of instances that the command removes, see [Remains]. The
+	StartRun  *StartRun  `json:"start_run,omitempty"`
+	CancelRun *CancelRun `json:"cancel_run,omitempty"`
+	ReportRun *ReportRun `json:"report_run,omitempty"`
+	PlanRuns  *PlanRuns  `json:"plan_runs,omitempty"`
+
+	// Remember makes names keep the data of instances that the command removes, see [Remains]. The
 	// leader sets it as soon as every member understands it.
 	Remember bool `json:"remember,omitempty"`
 }
@@ -68,13 +83,13 @@ type InitCluster struct {
 	ClusterID string `json:"cluster_id"`
 }
 
-// PutService creates or replaces a service. A put of what is already there changes
-// nothing. IfMatch, where set, must be the current revision, 0 for "does not exist".
+// PutService creates or replaces a service. A put that equals what is there changes nothing.
+// IfMatch, where set, must be the current revision, 0 for "does not exist".
 type PutService struct {
 	Service api.Service `json:"service"`
 	IfMatch *uint64     `json:"if_match,omitempty"`
-	// Rollout lets the leader bring another program to the instances one after the other.
-	// Without, as members know it that are older than that, all are to run it at once.
+	// Rollout lets the leader bring a changed program to the instances one after the other.
+	// Without it, as older members know the command, all are to run it at once.
 	Rollout bool `json:"rollout,omitempty"`
 }
 
@@ -84,9 +99,9 @@ type DeleteService struct {
 	IfMatch *uint64 `json:"if_match,omitempty"`
 }
 
-// PutInstance creates an instance, or replaces what users write of it: its placement
-// and what was observed stay. A new one goes on with the data that its name has, unless it comes
-// with the DataNode [api.DataNone]; such a command makes only new ones.
+// PutInstance creates an instance, or replaces what users write of it; its placement and
+// what was observed stay. A new one goes on with the data that its name has, unless its
+// DataNode is [api.DataNone]. With that, the command only creates.
 type PutInstance struct {
 	Instance api.Instance `json:"instance"`
 	IfMatch  *uint64      `json:"if_match,omitempty"`
@@ -96,12 +111,11 @@ type PutInstance struct {
 type DeleteInstance struct {
 	Ref     api.Ref `json:"ref"`
 	IfMatch *uint64 `json:"if_match,omitempty"`
-	// Retire has it go on for as long as a stored route leads to it, or until an [EndRetired].
+	// Retire lets it go on for as long as a stored route leads to it, or until an [EndRetired].
 	Retire bool `json:"retire,omitempty"`
 }
 
-// PutNode is the [DescribeNode] of state version 1, when users wrote Eligibility by it as
-// well.
+// PutNode is the [DescribeNode] of state version 1, by which users wrote Eligibility too.
 type PutNode struct {
 	Node api.Node `json:"node"`
 }
@@ -123,22 +137,23 @@ type Place struct {
 }
 
 // Placement puts one instance on one node, or with an empty Node on none. It takes effect
-// only if the instance exists at the generation before this one and the node exists: a
-// plan made on an older view can't undo a newer decision.
+// only if the node exists, and the instance exists at the generation before this one: a plan
+// made on an older view can't undo a newer decision.
 //
-// When an instance that was ever started leaves a node and its service keeps data, or must
-// never run twice, its DataNode becomes that node, unless its data were still elsewhere.
+// DataNode becomes the node that an instance leaves, if the instance was ever started there
+// and its service keeps data or must never run twice. It stays if the data were still on
+// another node.
 type Placement struct {
 	Ref        api.Ref `json:"ref"`
 	Node       string  `json:"node"`
 	Generation uint64  `json:"generation"`
-	// KeepPrevious lets the node that serves the instance now go on until the new one
-	// does: a report that says so, or an [EndMove], ends it.
+	// KeepPrevious lets the present node serve the instance until the new one does: until a
+	// report says so, or an [EndMove] comes.
 	KeepPrevious bool `json:"keep_previous,omitempty"`
 }
 
-// EndMove ends what [Placement.KeepPrevious] began, if the instance is still at that
-// generation.
+// EndMove ends the serving by the previous node, see [Placement.KeepPrevious], if the instance
+// is still at that generation.
 type EndMove struct {
 	Ref        api.Ref `json:"ref"`
 	Generation uint64  `json:"generation"`
@@ -149,78 +164,46 @@ type EndMove struct {
 type Report struct {
 	Node    string       `json:"node"`
 	Reports []api.Report `json:"reports"`
-	// Anew says that ten was started anew there: what it could not execute before, it may be
-	// able to by now.
+	// Anew says that ten has restarted there: the node may now be able to execute what it could
+	// not before.
 	Anew bool `json:"anew,omitempty"`
 }
 
-// SyncFile makes the state hold what a node's tenement.toml declares, all of it or
-// nothing: Services are upserted as declared by the file, missing Instances are created,
-// and what the file declared before and no longer does is removed. What the file of
-// another node declared is left alone, unless this one declares it too: then it is this
-// node's. An existing instance keeps its desired state and weight.
+// SyncFile makes the state hold what a node's tenement.toml declares, all of it or nothing.
+// It creates or replaces Services, creates missing Instances, and removes what only an earlier
+// version of the file declared. What another node's file declared stays, unless this file
+// declares it too: then it becomes this node's. An existing instance keeps its desired state
+// and weight.
 type SyncFile struct {
 	Node      string        `json:"node,omitempty"` // whose file it is
 	Services  []api.Service `json:"services"`
 	Instances []api.Ref     `json:"instances"`
 	Rollout   bool          `json:"rollout,omitempty"` // see PutService
 	Retire    bool          `json:"retire,omitempty"`  // see [DeleteInstance]
+	// Settings are those of some of Instances.
+	Settings []DeclaredSettings `json:"settings,omitempty"`
 }
 
 // operation is what a command does.
 type operation interface {
-	// apply changes t and returns the object that resulted. After an error t is thrown
-	// away. It must not change its receiver.
+	// apply changes t and returns the resulting object. It must not change its receiver.
+	// After an error t is dropped.
 	apply(t *txn) (any, error)
 }
 
 // operation returns the one operation that is set; nil if none or several are.
 func (c *Command) operation() operation {
 	var op operation
-	set := 0
-	for _, o := range [...]struct {
-		op  operation
-		set bool
-	}{
-		{c.InitCluster, c.InitCluster != nil},
-		{c.PutService, c.PutService != nil},
-		{c.DeleteService, c.DeleteService != nil},
-		{c.PutInstance, c.PutInstance != nil},
-		{c.DeleteInstance, c.DeleteInstance != nil},
-		{c.PutNode, c.PutNode != nil},
-		{c.PutToken, c.PutToken != nil},
-		{c.DeleteToken, c.DeleteToken != nil},
-		{c.Place, c.Place != nil},
-		{c.Report, c.Report != nil},
-		{c.SyncFile, c.SyncFile != nil},
-		{c.DescribeNode, c.DescribeNode != nil},
-		{c.SetNode, c.SetNode != nil},
-		{c.NodeStatus, c.NodeStatus != nil},
-		{c.NodeBehind, c.NodeBehind != nil},
-		{c.DeleteNode, c.DeleteNode != nil},
-		{c.PutFleet, c.PutFleet != nil},
-		{c.DeleteFleet, c.DeleteFleet != nil},
-		{c.EndMove, c.EndMove != nil},
-		{c.PutJoinToken, c.PutJoinToken != nil},
-		{c.DeleteJoinToken, c.DeleteJoinToken != nil},
-		{c.UseJoinToken, c.UseJoinToken != nil},
-		{c.PutSecret, c.PutSecret != nil},
-		{c.PutSealed, c.PutSealed != nil},
-		{c.PutRoute, c.PutRoute != nil},
-		{c.DeleteRoute, c.DeleteRoute != nil},
-		{c.Roll, c.Roll != nil},
-		{c.EndRetired, c.EndRetired != nil},
-		{c.ForgetData, c.ForgetData != nil},
-		{c.Adopt, c.Adopt != nil},
-		{c.ChangeRoutes, c.ChangeRoutes != nil},
-	} {
-		if o.set {
-			op = o.op
-			set++
+	fields := reflect.ValueOf(c).Elem()
+	for i := range fields.NumField() {
+		f := fields.Field(i)
+		if f.Kind() != reflect.Pointer || f.IsNil() {
+			continue
 		}
-	}
-	if set != 1 {
-		return nil
+		if op != nil {
+			return nil
+		}
+		op, _ = f.Interface().(operation)
 	}
 	return op
 }
@@ -240,8 +223,8 @@ func (c *Command) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// Entry returns a log entry of encoded commands, for [Store.Apply] on every node. What
-// they cost is mostly what an entry costs, so that many share one.
+// Entry returns a log entry of encoded commands, for [Store.Apply] on every node. Many
+// commands share an entry because an entry costs more than a command.
 func Entry(commands ...[]byte) []byte {
 	size := 1
 	for _, c := range commands {
@@ -254,8 +237,8 @@ func Entry(commands ...[]byte) []byte {
 	return entry
 }
 
-// decoder reads the commands of an entry. It is strict: a field that it does not know
-// means that a newer version gave it a meaning which this one would lose.
+// decoder reads the commands of an entry. It refuses unknown fields: a newer version gave
+// them a meaning that this one would lose.
 type decoder struct{ *json.Decoder }
 
 func newDecoder(entry []byte) (decoder, error) {

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -20,7 +21,8 @@ type data struct {
 	instances tree[api.Ref, *api.Instance]
 	// byNode indexes the instances by the node that they are placed on, "" included.
 	byNode tree[placed, *api.Instance]
-	// moving indexes the instances with a previous node, or with their data or an ending program elsewhere.
+	// moving indexes the instances with a previous node, or with their data or an ending
+	// program elsewhere.
 	moving tree[api.Ref, *api.Instance]
 	// retired indexes the instances that only serve the routes which still lead to them.
 	retired tree[api.Ref, *api.Instance]
@@ -28,23 +30,27 @@ type data struct {
 	unfit      tree[api.Ref, *api.Instance]
 	fleets     tree[api.Ref, *api.Fleet]
 	remains    tree[api.Ref, *Remains]
+	replicas   tree[api.Ref, *api.Replica]
 	nodes      tree[string, *host]
 	tokens     tree[string, *api.Token]
 	joinTokens tree[string, *api.JoinToken]
 	secret     *Secret
 	sealed     tree[string, *Sealed]
+	bundles    tree[string, *api.Bundle]
 	routes     tree[string, *api.Route]
 	// claims indexes the routes by the addresses that they have.
 	claims tree[address, *claim]
+	runs   runTable
 }
 
-// service is a service and how many instances it has, without those that are retired.
+// service is a service and how many instances it has, without retired ones and spares.
 type service struct {
 	spec      *api.Service
 	instances int
-	// revisions are the others that instances run while it has a rollout, as they are to be
-	// run: what applies at once is that of spec.
+	// revisions are the other revisions that are kept, oldest first. What applies at once is in
+	// them as it is in spec.
 	revisions []*api.Service
+	ledger    *ledger // may be nil
 }
 
 // host is a node and how many instances are placed on it.
@@ -98,16 +104,19 @@ func newData() data {
 		unfit:      instancesByRef.tree(),
 		fleets:     fleetsByRef.tree(),
 		remains:    remainsByRef.tree(),
+		replicas:   replicasByRef.tree(),
 		nodes:      nodesByID.tree(),
 		tokens:     tokensByID.tree(),
 		joinTokens: joinTokensByID.tree(),
 		sealed:     sealedByName.tree(),
+		bundles:    bundlesByDigest.tree(),
 		routes:     routesByName.tree(),
 		claims:     claimsByAddress.tree(),
+		runs:       newRunTable(),
 	}
 }
 
-// setInstance stores i, which must not be changed afterwards, and keeps indexes and
+// setInstance stores i, which must not be changed afterwards, and updates indexes and
 // counts. The service must exist.
 func (d *data) setInstance(i *api.Instance) {
 	was, existed := d.instances.get(i.Ref())
@@ -121,41 +130,35 @@ func (d *data) setInstance(i *api.Instance) {
 		d.countOn(i.Node, +1)
 	}
 	d.byNode = d.byNode.put(i)
-	if isMoving(i) {
-		d.moving = d.moving.put(i)
-	} else if existed && isMoving(was) {
-		d.moving = d.moving.delete(i.Ref())
-	}
-	counted, counts := existed && was.RetiredAt == nil, i.RetiredAt == nil
-	switch {
-	case counts && !counted:
+	d.indexInstance(i)
+	switch counted := existed && counts(was); {
+	case counts(i) && !counted:
 		d.count(i.Service, +1)
-		d.retired = d.retired.delete(i.Ref())
-	case !counts:
-		if counted {
-			d.count(i.Service, -1)
-		}
-		d.retired = d.retired.put(i)
-	}
-	if len(i.Unfit) > 0 {
-		d.unfit = d.unfit.put(i)
-	} else if existed && len(was.Unfit) > 0 {
-		d.unfit = d.unfit.delete(i.Ref())
+	case counted && !counts(i):
+		d.count(i.Service, -1)
 	}
 }
 
-func isMoving(i *api.Instance) bool { return i.Previous != nil || i.DataNode != "" || i.Ending != nil }
+// counts reports whether an instance counts against the max_instances of its service.
+func counts(i *api.Instance) bool { return i.RetiredAt == nil && !i.IsSpare() }
+
+// indexInstance updates the indexes that only few instances are in.
+func (d *data) indexInstance(i *api.Instance) {
+	d.moving = d.moving.keep(i, i.Previous != nil || i.DataNode != "" || i.Ending != nil)
+	d.retired = d.retired.keep(i, i.RetiredAt != nil)
+	d.unfit = d.unfit.keep(i, len(i.Unfit) > 0)
+}
 
 // removeInstance removes what setInstance stored.
 func (d *data) removeInstance(i *api.Instance) {
 	ref := i.Ref()
 	d.instances = d.instances.delete(ref)
+	d.replicas = d.replicas.delete(ref)
 	d.byNode = d.byNode.delete(placedOf(i))
-	d.moving, d.unfit = d.moving.delete(ref), d.unfit.delete(ref)
-	if i.RetiredAt == nil {
+	d.moving, d.retired, d.unfit = d.moving.delete(ref), d.retired.delete(ref), d.unfit.delete(ref)
+	if counts(i) {
 		d.count(ref.Service, -1)
 	}
-	d.retired = d.retired.delete(ref)
 	d.countOn(i.Node, -1)
 }
 
@@ -167,19 +170,15 @@ func (d *data) count(name string, diff int) {
 	}
 }
 
-// setService stores s and the other revisions of it in use, which must not be changed
+// setService stores s and the other revisions of it that are kept, which must not be changed
 // afterwards.
 func (d *data) setService(s *api.Service, revisions []*api.Service) {
 	next := service{spec: s, revisions: revisions}
 	if have, ok := d.services.get(s.Name); ok {
-		next.instances = have.instances
+		next.instances, next.ledger = have.instances, have.ledger
 	}
 	d.services = d.services.put(&next)
-	if s.Rollout != nil {
-		d.rolling = d.rolling.put(s)
-	} else {
-		d.rolling = d.rolling.delete(s.Name)
-	}
+	d.rolling = d.rolling.keep(s, s.Rollout != nil)
 }
 
 func (d *data) countOn(node string, diff int) {
@@ -198,20 +197,40 @@ func (d *data) setNode(n *api.Node) {
 }
 
 // weights are what the Weight of every stored instance points to: one int a value
-// instead of one an instance.
-type weights [api.MaxWeight + 1]int
-
-func newWeights() *weights {
-	var w weights
+// instead of one an instance. They are never changed.
+var weights = func() (w [api.MaxWeight + 1]int) {
 	for i := range w {
 		w[i] = i
 	}
-	return &w
+	return w
+}()
+
+// ofService yields the values of t that belong to a service, or all with "".
+func ofService[V any](t tree[api.Ref, V], service string) iter.Seq[V] {
+	if service == "" {
+		return t.all()
+	}
+	return func(yield func(V) bool) {
+		t.walkFrom(t.root, api.Ref{Service: service}, func(v V) bool { return t.order.key(v).Service == service && yield(v) })
+	}
 }
 
-// compact makes i share with the rest of the state what it has in common with it:
-// decoding has given every field memory of its own.
-func (d *data) compact(i *api.Instance, w *weights) {
+// InstancesOn yields the instances that are placed on a node, or on none with "", ordered by
+// service and id.
+func (d *data) InstancesOn(node string) iter.Seq[*api.Instance] {
+	t := d.byNode // as it is now, however d changes
+	return func(yield func(*api.Instance) bool) {
+		for i := range t.from(placed{node: node}) {
+			if i.Node != node || !yield(i) {
+				return
+			}
+		}
+	}
+}
+
+// compact makes i share the memory of what it has in common with the rest of the state.
+// Decoding has given every field memory of its own.
+func (d *data) compact(i *api.Instance) {
 	if s, ok := d.services.get(i.Service); ok {
 		i.Service = s.spec.Name
 	}
@@ -226,8 +245,8 @@ func (d *data) compact(i *api.Instance, w *weights) {
 	}
 	i.Desired = canonical(i.Desired, api.DesiredRunning, api.DesiredAsleep, api.DesiredStopped)
 	i.Source = canonical(i.Source, api.SourceAPI, api.SourceFile, api.SourceRequest, api.SourceFleet)
-	if i.Weight != nil && 0 <= *i.Weight && *i.Weight < len(w) {
-		i.Weight = &w[*i.Weight]
+	if i.Weight != nil && 0 <= *i.Weight && *i.Weight < len(weights) {
+		i.Weight = &weights[*i.Weight]
 	}
 }
 

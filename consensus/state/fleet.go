@@ -4,8 +4,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// PutFleet creates or changes a fleet, and with it its members: they are there, all of
-// them and no others, as soon as the command is applied.
+// PutFleet creates or changes a fleet together with its members: exactly those exist as soon as
+// the command is applied.
 type PutFleet struct {
 	Fleet   api.Fleet `json:"fleet"`
 	IfMatch *uint64   `json:"if_match,omitempty"`
@@ -18,7 +18,7 @@ type DeleteFleet struct {
 	Retire  bool    `json:"retire,omitempty"` // see [DeleteInstance]
 }
 
-// maxReplicas bounds what one command can do, however it came into the log.
+// maxReplicas bounds the work of one command, whoever wrote it to the log.
 const maxReplicas = 100_000
 
 func (c *PutFleet) apply(t *txn) (any, error) {
@@ -60,10 +60,12 @@ func (c *PutFleet) apply(t *txn) (any, error) {
 	f.Revision, f.UpdatedAt = t.at, t.now
 	t.fleets = t.fleets.put(&f)
 	t.emit(api.Event{Type: api.EventFleetUpdated, Key: ref.String(), Fleet: &f})
+	t.removeSpares(&f) // the rollout starts those that the changed fleet needs
 	return &f, t.scale(&f, was.Replicas)
 }
 
-// scale brings the members of f, of which there are as many as given, in line with it.
+// scale creates, changes and deletes members until they are as f says. members is how many
+// there are.
 func (t *txn) scale(f *api.Fleet, members int) error {
 	for n := members - 1; n >= f.Replicas; n-- {
 		t.deleteMember(f, n)
@@ -82,12 +84,11 @@ func (t *txn) scale(f *api.Fleet, members int) error {
 			t.storeInstance(&i)
 		}
 	}
-	t.remove(false, t.retiredFleet(f.Ref())...) // that it has no place for
+	t.remove(false, t.retiredFleet(f.Ref())...) // members beyond Replicas
 	return nil
 }
 
-// createMember does not ask whether there is room, for all the fleet's members have been
-// asked for together.
+// createMember creates a member. PutFleet has checked that there is room for all of them.
 func (t *txn) createMember(f *api.Fleet, ref api.Ref) {
 	weight := f.EffectiveWeight()
 	i := &api.Instance{
@@ -96,6 +97,50 @@ func (t *txn) createMember(f *api.Fleet, ref api.Ref) {
 	}
 	t.keepProgram(i, false)
 	t.storeInstance(i)
+}
+
+// createSpare creates a spare without weight that runs the given revision, unless its name is taken.
+func (t *txn) createSpare(f *api.Fleet, n int, revision uint64) {
+	ref := f.Spare(n)
+	if _, taken := t.instances.get(ref); taken || n < 0 || n >= api.MaxSpares {
+		return
+	}
+	i := &api.Instance{
+		Service: ref.Service, ID: ref.ID, Fleet: f.Name, Source: api.SourceFleet,
+		Desired: api.DesiredRunning, Weight: new(0), Revision: t.at, CreatedAt: t.now,
+	}
+	t.keepProgram(i, false)
+	i.ServiceRevision = revision
+	t.storeInstance(i)
+}
+
+// shiftWeight gives a spare the weight of its fleet.
+func (t *txn) shiftWeight(have *api.Instance) {
+	if f, ok := t.fleets.get(api.Ref{Service: have.Service, ID: have.Fleet}); ok && have.IsSpare() {
+		i := *have
+		i.Weight, i.Revision = new(f.EffectiveWeight()), t.at
+		t.storeInstance(&i)
+	}
+}
+
+// drainSpare takes a spare out of the traffic. A request that is on its way still reaches it.
+func (t *txn) drainSpare(have *api.Instance) {
+	if have.IsSpare() {
+		i := *have
+		i.Desired, i.Revision = api.DesiredAsleep, t.at
+		t.storeInstance(&i)
+	}
+}
+
+// removeSpares removes the spares of a fleet. What one has written stays with its name, as after
+// scaling down: every member that knows spares also knows remains.
+func (t *txn) removeSpares(f *api.Fleet) {
+	for n := range api.MaxSpares {
+		if i, ok := t.instances.get(f.Spare(n)); ok && i.IsSpare() {
+			t.remember = true
+			t.deleteInstance(i)
+		}
+	}
 }
 
 func (t *txn) deleteMember(f *api.Fleet, n int) {
@@ -123,6 +168,7 @@ func (c *DeleteFleet) apply(t *txn) (any, error) {
 			members = append(members, i)
 		}
 	}
+	t.removeSpares(have)
 	t.remove(c.Retire, members...)
 	t.deleteFleet(have)
 	return have, nil
@@ -133,7 +179,7 @@ func (t *txn) deleteFleet(f *api.Fleet) {
 	t.emit(api.Event{Type: api.EventFleetDeleted, Key: f.Ref().String()})
 }
 
-// putMember stores what users may write of a fleet's member: whether it runs.
+// putMember stores the one thing that users may write of a fleet's member: whether it runs.
 func (t *txn) putMember(have, put *api.Instance) (*api.Instance, error) {
 	if put.Fleet != "" && put.Fleet != have.Fleet || put.Pin != have.Pin || put.EffectiveWeight() != have.EffectiveWeight() {
 		return nil, memberConflict("change fleet, pin or weight of", have)

@@ -21,13 +21,14 @@ var goldens = []struct {
 	name   string
 	script func(*driven)
 }{
-	{"001", goldenScript},  // one server: state version 1
-	{"002", goldenScript2}, // many servers: state version 2
-	{"003", goldenScript3}, // sealed values
-	{"004", goldenScript4}, // routes
-	{"005", goldenScript5}, // variables that are secret: state version 3
-	{"006", goldenScript6}, // limits, isolation, data lost with a node: state version 4
-	{"007", goldenScript7}, // rollouts, what is retired, who made what, who can't run what: state version 5
+	{"001", goldenScript},      // one server: state version 1
+	{"002", goldenScript2},     // many servers: state version 2
+	{"003", goldenScript3},     // sealed values
+	{"004", goldenScript4},     // routes
+	{"005", goldenScript5},     // variables that are secret: state version 3
+	{"006", goldenScript6},     // limits, isolation, data lost with a node: state version 4
+	{"runs", goldenScriptRuns}, // jobs and their runs: state version 5
+	{"007", goldenScript7},     // rollouts, what is retired, who made what, who can't run what: state version 5
 }
 
 func goldenScript(d *driven) {
@@ -245,7 +246,7 @@ func goldenScript7(d *driven) {
 		describing(5)(n1, func(n *api.Node) { n.Vote = ptr(false) }), describing(5)(n2),
 		{NodeBehind: &NodeBehind{ID: n2, Reason: "large messages are lost"}},
 		putService(testService("web")),
-		putInstance(testInstance("web", "a", func(i *api.Instance) { i.CreateKey = "key" })), fleet,
+		putInstance(testInstance("web", "a", func(i *api.Instance) { i.CreateKey = new("key") })), fleet,
 		putRoute(testRoute("shop", addressed([]string{"shop.example.com"}), func(r *api.Route) {
 			r.Backends = []api.Backend{{Service: "web", Fleet: "crew", Weight: ptr(100)}}
 		})),
@@ -263,6 +264,7 @@ func goldenScript7(d *driven) {
 		d.do(Command{Roll: &Roll{Service: "web", Revision: s.Rollout.Revision, Next: []string{"a"}, State: api.RolloutRolling, Total: 1, At: at(70)}})
 	}
 	goldenRemains(d, n1, n2)
+	goldenDeploys(d)
 }
 
 // goldenRemains has instances that are removed and made again.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -86,13 +87,19 @@ func (w *jsonWriter) instance(i *api.Instance) {
 	w.str(`,"source":`, string(i.Source))
 	w.optional(`,"source_node":`, i.SourceNode)
 	w.optional(`,"fleet":`, i.Fleet)
+	if i.Settings != nil {
+		w.raw(`,"settings":`)
+		w.value(i.Settings)
+	}
 	if i.Revision != 0 {
 		w.number(`,"revision":`, i.Revision)
 	}
 	if !i.CreatedAt.IsZero() {
 		w.time(`,"created_at":`, i.CreatedAt)
 	}
-	w.optional(`,"create_key":`, i.CreateKey)
+	if i.CreateKey != nil {
+		w.str(`,"create_key":`, *i.CreateKey)
+	}
 	if i.RetiredAt != nil {
 		w.time(`,"retired_at":`, *i.RetiredAt)
 	}
@@ -171,6 +178,9 @@ func (w *jsonWriter) observed(o *api.Observed) {
 	}
 	if o.NoData {
 		w.raw(`,"no_data":true`)
+	}
+	if o.SettingsRevision != 0 {
+		w.number(`,"settings_revision":`, o.SettingsRevision)
 	}
 	w.optional(`,"trouble":`, string(o.Trouble))
 	w.raw("}")
@@ -272,6 +282,14 @@ func (p *instanceParser) time(t *time.Time) {
 	}
 }
 
+// value leaves the next value to encoding/json.
+func (p *instanceParser) value(v any) {
+	d := json.NewDecoder(bytes.NewReader(p.rest))
+	d.DisallowUnknownFields()
+	p.ok = p.ok && d.Decode(v) == nil
+	p.rest = p.rest[d.InputOffset():]
+}
+
 func (p *instanceParser) instance(i *api.Instance) {
 	p.must(`{"service":`)
 	i.Service = p.word()
@@ -289,6 +307,9 @@ func (p *instanceParser) instance(i *api.Instance) {
 	i.Source = api.Source(p.word())
 	i.SourceNode = p.optional(`,"source_node":`)
 	i.Fleet = p.optional(`,"fleet":`)
+	if p.has(`,"settings":`) {
+		p.value(&i.Settings)
+	}
 	if p.has(`,"revision":`) {
 		i.Revision = p.number()
 	}
@@ -296,7 +317,7 @@ func (p *instanceParser) instance(i *api.Instance) {
 		p.time(&i.CreatedAt)
 	}
 	if p.has(`,"create_key":`) {
-		i.CreateKey = string(p.text())
+		i.CreateKey = new(string(p.text()))
 	}
 	if p.has(`,"retired_at":`) {
 		i.RetiredAt = new(time.Time)
@@ -380,6 +401,9 @@ func (p *instanceParser) observed(o *api.Observed) {
 	o.Desired = api.Desired(p.optional(`,"desired":`))
 	o.Unable = p.has(`,"unable":true`)
 	o.NoData = p.has(`,"no_data":true`)
+	if p.has(`,"settings_revision":`) {
+		o.SettingsRevision = p.number()
+	}
 	o.Trouble = api.Trouble(p.optional(`,"trouble":`))
 	p.must("}")
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// PutJoinToken creates or replaces a join token. How often it was used stays.
+// PutJoinToken creates or replaces a join token. The count of its uses stays.
 type PutJoinToken struct {
 	Token api.JoinToken `json:"token"`
 }
@@ -25,8 +25,8 @@ type UseJoinToken struct {
 	At time.Time `json:"at"`
 }
 
-// Secret says how far the rotation of the cluster's secret is. The state can't read the
-// secret.
+// Secret is the phase of the rotation of the cluster's secret. The state can't read the secret
+// itself.
 type Secret struct {
 	Phase api.SecretPhase `json:"phase"`
 	// Sealed is the new secret, encrypted under the old one.

@@ -29,25 +29,25 @@ func (t *txn) place(p *Placement) bool {
 	i.Node, i.Generation = p.Node, p.Generation
 	i.Previous = previous(have, p)
 	i.DataNode = t.dataNode(have)
-	if have.Observed == nil && t.stateVersion >= 5 { // it may have started, and nobody has heard yet
-		i.Ending = apart(t.ending(have), i.DataNode)
+	if have.Observed == nil && t.stateVersion >= 5 { // it may have started without a report yet
+		i.Ending = unlessAt(i.DataNode, t.ending(have))
 	}
-	if i.DataNode == i.Node && i.Observed != nil { // else only this tells that it has any
+	if i.DataNode == i.Node && i.Observed != nil { // without Observed only DataNode tells that it has data
 		i.DataNode = ""
 	}
 	if n, ok := t.nodes.get(have.Node); !ok || !n.spec.Reachable() {
-		i.Unfit = nil // better to try once more than to be nowhere
+		i.Unfit = nil // trying once more is better than being nowhere
 	}
 	t.storeInstance(&i)
 	return true
 }
 
-// previous returns where an instance goes on serving while p moves it.
+// previous returns the placement that serves an instance while p moves it.
 func previous(have *api.Instance, p *Placement) *api.Previous {
 	if !p.KeepPrevious || p.Node == "" {
 		return nil
 	}
-	// When a move has not ended yet, it is the node before that still serves.
+	// If the last move has not ended yet, the node before it still serves.
 	from := have.Previous
 	if from == nil {
 		from = &api.Previous{Node: have.Node, Generation: have.Generation}
@@ -58,11 +58,11 @@ func previous(have *api.Instance, p *Placement) *api.Previous {
 	return from
 }
 
-// dataNode returns the node that has the data of an instance which leaves its own; ""
-// when there are none. One that must never run twice leaves at least its process, whose
-// end is to be waited for.
+// dataNode returns the node that has the data of an instance that leaves its node; "" if there
+// are none. An instance that must never run twice leaves at least its process, and its next
+// node has to wait for the end of that.
 func (t *txn) dataNode(have *api.Instance) string {
-	if have.DataNode != "" || have.Observed == nil || have.Ending != nil { // it has not started there
+	if have.DataNode != "" || have.Observed == nil || have.Ending != nil { // it never started on its node
 		return have.DataNode
 	}
 	if s, ok := t.services.get(have.Service); ok && !s.spec.Persist() && s.spec.Disconnect() != api.DisconnectStop {
@@ -110,7 +110,7 @@ func (t *txn) report(node string, r *api.Report) bool {
 		seen := r.Observed
 		seen.State = canonical(seen.State, api.States()...)
 		seen.Desired = canonical(seen.Desired, api.DesiredStates()...)
-		seen.Trouble = "" // is no observation
+		seen.Trouble = "" // not an observation: worked out for each answer
 		i.Observed = &seen
 	}
 	if r.Observed.State.Serving() {
@@ -129,8 +129,8 @@ func (t *txn) report(node string, r *api.Report) bool {
 	return true
 }
 
-// noteUnfit notes whether the instance's node can execute its program, as far as o tells, and
-// reports whether that is news.
+// noteUnfit notes whether the instance's node can execute its program, as far as o tells. It
+// reports whether that has changed.
 func noteUnfit(i *api.Instance, o *api.Observed) bool {
 	why, was := i.Unfit[i.Node]
 	switch {
@@ -156,13 +156,13 @@ func without(unfit map[string]string, node string) map[string]string {
 	return rest
 }
 
-// forgetUnfit forgets which nodes could not execute the instances of a service, or of all with
-// "": one node, or all with "".
+// forgetUnfit forgets that a node, or any with "", could not execute the instances of a service,
+// or of all with "".
 func (t *txn) forgetUnfit(service, node string) {
-	for i := range t.unfit.from(api.Ref{Service: service}) {
-		if service != "" && i.Service != service {
-			return
-		}
+	if t.unfit.len == 0 {
+		return // saves the iterator's allocations on every write of a service
+	}
+	for i := range ofService(t.unfit, service) {
 		if _, ok := i.Unfit[node]; !ok && node != "" {
 			continue
 		}

@@ -106,7 +106,8 @@ func genOperation(t *rapid.T, v *View) Command {
 func genRoll(t *rapid.T, v *View, service string, id *rapid.Generator[string]) Command {
 	roll := &Roll{Service: service, Done: rapid.Bool().Draw(t, "done"), State: api.RolloutHalted, Updated: 1, At: epoch}
 	if s, ok := v.Service(service); ok && s.Rollout != nil {
-		roll.Revision = s.Rollout.Revision
+		roll.Revision, roll.Step = s.Rollout.Revision, s.Rollout.Step
+		roll.Undo = rapid.IntRange(0, 3).Draw(t, "undo") == 0
 	}
 	roll.Next, roll.Back = rapid.SliceOfN(id, 0, 2).Draw(t, "next"), rapid.SliceOfN(id, 0, 1).Draw(t, "back")
 	return Command{Roll: roll}
@@ -315,7 +316,8 @@ func checkWriters(t *rapid.T, c *Command, before, after *View) {
 		if c.Place == nil && was.DataNode != i.DataNode && !told {
 			t.Fatalf("%+v wrote where the data of %s are", c, i.Ref())
 		}
-		if c.Roll == nil && was.ServiceRevision != i.ServiceRevision {
+		takenBack := i.ServiceRevision == 0 && (c.PutService != nil || c.SyncFile != nil)
+		if c.Roll == nil && !takenBack && was.ServiceRevision != i.ServiceRevision {
 			t.Fatalf("%+v wrote the revision that %s is to run", c, i.Ref())
 		}
 		if c.Report == nil && was.Observed != i.Observed {
@@ -359,7 +361,7 @@ func checkConsistent(t rapid.TB, v *View) {
 			t.Fatalf("%+v: retired %v", i, ok)
 		} else if ok {
 			retired++
-		} else {
+		} else if !i.IsSpare() {
 			counts[i.Service]++
 		}
 		on[i.Node]++
@@ -383,7 +385,7 @@ func checkConsistent(t rapid.TB, v *View) {
 		if i.Previous != nil && i.Previous.Node == i.Node || i.DataNode != "" && i.DataNode == i.Node && i.Observed != nil {
 			t.Fatalf("%+v moves from its own node", i)
 		}
-		if i.Fleet != "" && i.RetiredAt == nil {
+		if i.Fleet != "" && i.RetiredAt == nil && !i.IsSpare() {
 			members++
 		}
 	}
@@ -440,6 +442,7 @@ func checkRevision(t rapid.TB, v *View, i *api.Instance) {
 	got, ok := v.ServiceOf(i)
 	want := i.ServiceRevision
 	switch {
+	case v.Single(i):
 	case s.Rollout == nil && want != 0:
 		t.Fatalf("%s is to run revision %d, and its service has no rollout", i.Ref(), want)
 	case s.Rollout == nil:

@@ -2,15 +2,14 @@ package state
 
 import (
 	"cmp"
-	"iter"
 	"slices"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Remains are what an instance had when it was removed. It belongs to its name: the next instance
-// of that name goes on with the data, and waits for the end of a program that must never run twice.
+// Remains are what a removed instance has left. They belong to its name: the next instance of that
+// name goes on with the data, and waits for the end of a program that must never run twice.
 type Remains struct {
 	Service   string    `json:"service"`
 	ID        string    `json:"id"`
@@ -23,19 +22,17 @@ type Remains struct {
 // Ref returns the name that the data belong to.
 func (r *Remains) Ref() api.Ref { return api.Ref{Service: r.Service, ID: r.ID} }
 
-// maxRemains bounds how many names are remembered. Beyond it the oldest tenth is forgotten, and
-// stays on disk as leftovers.
+// maxRemains bounds how many names are remembered. Beyond it the oldest tenth is forgotten; the
+// data stay on disk as leftovers.
 const maxRemains = 100_000
 
 var remainsByRef = &order[api.Ref, *Remains]{(*Remains).Ref, compareRefs}
 
-// Remains returns what the last instance of a name has left, if there is none now.
+// Remains returns what the last instance of a name has left. There is nothing while the name has
+// an instance.
 func (v *View) Remains(ref api.Ref) (*Remains, bool) { return v.remains.get(ref) }
 
-// AllRemains yields what instances have left that were removed, ordered by service and id.
-func (v *View) AllRemains() iter.Seq[*Remains] { return v.remains.all() }
-
-// ForgetData has names give up the data that they had on nodes, and that were removed.
+// ForgetData makes names forget data that were removed from nodes.
 type ForgetData struct {
 	Data []DataAt `json:"data"`
 }
@@ -67,9 +64,9 @@ func (c *ForgetData) apply(t *txn) (any, error) {
 	return forgotten, nil
 }
 
-// leave notes where an instance that is removed has its data, and where its program may still be
+// keepRemains notes where a removed instance has its data, and where its program may still be
 // ending if it must never run twice.
-func (t *txn) leave(i *api.Instance) {
+func (t *txn) keepRemains(i *api.Instance) {
 	s, ok := t.services.get(i.Service)
 	if !t.remember || !ok {
 		return
@@ -78,7 +75,7 @@ func (t *txn) leave(i *api.Instance) {
 	if i.HasData(s.spec) {
 		r.Node = t.nodeID(i.DataAt())
 	}
-	if r.Node == "" && r.Ending == nil { // or its node was removed by an older ten
+	if r.Node == "" && r.Ending == nil { // no data, or an older ten removed their node
 		return
 	}
 	t.remains = t.remains.put(r)
@@ -87,9 +84,9 @@ func (t *txn) leave(i *api.Instance) {
 	}
 }
 
-// ending returns where a program of an instance may still run that is about to start elsewhere;
-// nil if it may run twice, or runs nowhere. It does not start on its node before that has its data
-// and what ran elsewhere has ended.
+// ending returns where the program of an instance may still run when the instance is about to
+// start elsewhere; nil if it may run twice, or runs nowhere. The instance does not start on its new
+// node before that node has its data and the old program has ended.
 func (t *txn) ending(i *api.Instance) *api.Previous {
 	s, ok := t.services.get(i.Service)
 	if !ok || s.spec.Disconnect() != api.DisconnectStop {
@@ -109,7 +106,7 @@ func (t *txn) ending(i *api.Instance) *api.Previous {
 	}
 }
 
-// endedWithin is how long a name without data is worth more than the data of others: by then the
+// endedWithin is how long a name with only an ending program is kept as if it had data. By then the
 // program has ended.
 const endedWithin = 24 * time.Hour
 
@@ -128,10 +125,10 @@ func (t *txn) forgetOldest() {
 	}
 }
 
-// heir returns what a new instance has of the last one of its name: where the data of that are, and
-// its program may still run. With fresh it starts without the data, whatever its node has. Its
-// generations go on after those of that one, so that no node takes it for that.
-func (t *txn) heir(ref api.Ref, fresh bool) *api.Instance {
+// takeRemains returns what a new instance takes over from the last one of its name: where the data
+// are, and where the program may still run. With fresh it starts without the data, whatever its node
+// has. Its generations are higher than those of the last one, so that no node confuses the two.
+func (t *txn) takeRemains(ref api.Ref, fresh bool) *api.Instance {
 	i := &api.Instance{}
 	if have, ok := t.remains.get(ref); ok {
 		t.remains = t.remains.delete(ref)
@@ -140,7 +137,7 @@ func (t *txn) heir(ref api.Ref, fresh bool) *api.Instance {
 			i.DataNode = have.Node
 		}
 		if known && s.spec.Disconnect() == api.DisconnectStop {
-			i.Ending = apart(have.Ending, i.DataNode)
+			i.Ending = unlessAt(i.DataNode, have.Ending)
 		}
 	}
 	if fresh {
@@ -152,17 +149,17 @@ func (t *txn) heir(ref api.Ref, fresh bool) *api.Instance {
 	return i
 }
 
-// apart returns where a program is ending, unless that is the node that has the data: it gives them
-// away only once nothing runs there.
-func apart(ending *api.Previous, dataNode string) *api.Previous {
+// unlessAt returns where a program is ending, nil if that is the node with the data: that node
+// hands out the data only once nothing runs there.
+func unlessAt(dataNode string, ending *api.Previous) *api.Previous {
 	if ending != nil && ending.Node == dataNode {
 		return nil
 	}
 	return ending
 }
 
-// Adopt has an instance go on with the data that it has on a node, and no longer with those that
-// it has now. Where it is these are set aside once the others are there.
+// Adopt makes an instance go on with the data that it has on another node. Its present data are set
+// aside once the others have arrived.
 type Adopt struct {
 	Ref  api.Ref `json:"ref"`
 	Node string  `json:"node"` // has the data
@@ -184,9 +181,9 @@ func (c *Adopt) apply(t *txn) (any, error) {
 	}
 	i := *have
 	i.DataNode, i.Generation = c.Node, have.Generation+1
-	i.Ending = apart(t.ending(have), c.Node)
+	i.Ending = unlessAt(c.Node, t.ending(have))
 	if i.Observed = have.Observed.Clone(); i.Observed != nil {
-		i.Observed.NoData = false // which was said of the others
+		i.Observed.NoData = false // that was about the present data
 		if i.DataNode == i.Node {
 			i.DataNode = ""
 		}

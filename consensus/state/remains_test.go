@@ -52,7 +52,7 @@ func checkRemains(t *rapid.T, c *Command, before, after *View) {
 			t.Fatalf("%+v: %s had data on %q; what is left: %+v", c, i.Ref(), i.DataAt(), left)
 		}
 	}
-	for left := range before.AllRemains() {
+	for left := range before.remains.all() {
 		_, lives := after.Instance(left.Ref())
 		if _, ok := after.Remains(left.Ref()); ok == lives || !ok && !lives && c.ForgetData == nil {
 			t.Fatalf("%+v: %+v is remembered: %t; an instance has that name: %t", c, left, ok, lives)

@@ -3,11 +3,13 @@ package state
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -17,24 +19,33 @@ import (
 // restorer reads what View.WriteTo wrote, as strictly as commands are read.
 type restorer struct {
 	data
-	weights *weights
-	parser  instanceParser
-	// read are the instances so far: their trees are built when all are there.
+	lines  *bufio.Scanner
+	parser instanceParser
+	// read are the instances so far. Their trees are built when all are there.
 	read []*api.Instance
 }
 
-func readSnapshot(from io.Reader, w *weights) (data, error) {
-	r := restorer{data: newData(), weights: w, parser: instanceParser{shared: map[string]string{}}}
-	if err := r.readLines(&lineReader{r: bufio.NewReaderSize(from, 64<<10)}); err != nil {
+func readSnapshot(from io.Reader) (data, error) {
+	r := restorer{data: newData(), lines: bufio.NewScanner(from), parser: instanceParser{shared: map[string]string{}}}
+	r.lines.Buffer(make([]byte, 64<<10), math.MaxInt)
+	if err := r.readLines(); err != nil {
 		return data{}, fmt.Errorf("read snapshot: %w: %w", ErrUnreadable, err)
 	}
 	return r.data, nil
 }
 
-func (r *restorer) readLines(in *lineReader) error {
-	b, err := in.next()
+// next returns a line, valid until the next call.
+func (r *restorer) next() ([]byte, error) {
+	if !r.lines.Scan() {
+		return nil, cmp.Or(r.lines.Err(), io.ErrUnexpectedEOF)
+	}
+	return r.lines.Bytes(), nil
+}
+
+func (r *restorer) readLines() error {
+	b, err := r.next()
 	if err != nil {
-		return fmt.Errorf("header: %w", noEOF(err))
+		return fmt.Errorf("header: %w", err)
 	}
 	var h snapshotHeader
 	if err := decodeStrict(b, &h); err != nil {
@@ -46,9 +57,9 @@ func (r *restorer) readLines(in *lineReader) error {
 	}
 	r.index, r.clusterID, r.stateVersion = h.Index, h.ClusterID, h.StateVersion
 	for n := 0; ; n++ {
-		b, err := in.next()
+		b, err := r.next()
 		if err != nil {
-			return fmt.Errorf("object %d: %w", n+1, noEOF(err))
+			return fmt.Errorf("object %d: %w", n+1, err)
 		}
 		end, err := r.line(b)
 		if err != nil {
@@ -57,7 +68,7 @@ func (r *restorer) readLines(in *lineReader) error {
 		if end == nil {
 			continue
 		}
-		if _, err := in.next(); !errors.Is(err, io.EOF) {
+		if r.lines.Scan() || r.lines.Err() != nil {
 			return errors.New("something follows its end")
 		}
 		return r.finish(n, end.Objects)
@@ -66,7 +77,7 @@ func (r *restorer) readLines(in *lineReader) error {
 
 // line reads an object, or the end.
 func (r *restorer) line(b []byte) (*snapshotEnd, error) {
-	if i, ok := r.parser.parse(b, beforeInstance, afterInstance); ok {
+	if i, ok := r.parser.parse(b, `{"instance":`, "}"); ok {
 		return nil, r.instance(i)
 	}
 	var l snapshotLine
@@ -79,6 +90,8 @@ func (r *restorer) line(b []byte) (*snapshotEnd, error) {
 			return nil, errors.New("a line without an object")
 		}
 		return l.End, nil
+	case snapshotLine{Run: l.Run}, snapshotLine{JobClock: l.JobClock}:
+		return nil, r.readRun(&l)
 	case snapshotLine{Instance: l.Instance}:
 		return nil, r.instance(l.Instance)
 	default:
@@ -99,11 +112,9 @@ func (r *restorer) object(l *snapshotLine) error {
 		}
 		r.setService(l.Service, nil)
 	case snapshotLine{Revision: l.Revision}:
-		s, ok := r.services.get(l.Revision.Name)
-		if !ok || s.spec.Rollout == nil {
-			return fmt.Errorf("a revision of service %s, which has no rollout", l.Revision.Name)
-		}
-		r.setService(s.spec, append(slices.Clone(s.revisions), l.Revision))
+		return r.revision(l.Revision)
+	case snapshotLine{Ledger: l.Ledger}:
+		return r.ledger(l.Ledger)
 	case snapshotLine{Fleet: l.Fleet}:
 		if _, ok := r.services.get(l.Fleet.Service); !ok || l.Fleet.Name == "" {
 			return fmt.Errorf("fleet %s without name, or without its service before it", l.Fleet.Ref())
@@ -119,6 +130,8 @@ func (r *restorer) object(l *snapshotLine) error {
 			return errors.New("a join token without id")
 		}
 		r.joinTokens = r.joinTokens.put(l.JoinToken)
+	case snapshotLine{Bundle: l.Bundle}:
+		r.bundles = r.bundles.put(l.Bundle)
 	case snapshotLine{Secret: l.Secret}:
 		r.secret = l.Secret
 	case snapshotLine{Sealed: l.Sealed}:
@@ -131,6 +144,8 @@ func (r *restorer) object(l *snapshotLine) error {
 			return errors.New("a route without name, or a second time")
 		}
 		return r.setRoute(l.Route)
+	case snapshotLine{Replica: l.Replica}:
+		r.replicas = r.replicas.put(l.Replica)
 	case snapshotLine{Remains: l.Remains}:
 		if l.Remains.ID == "" || l.Remains.Node == "" && l.Remains.Ending == nil {
 			return errors.New("what an instance has left, without its id or node")
@@ -138,6 +153,22 @@ func (r *restorer) object(l *snapshotLine) error {
 		r.remains = r.remains.put(l.Remains)
 	default:
 		return errors.New("several objects on one line")
+	}
+	return nil
+}
+
+func (r *restorer) revision(k *api.Service) error {
+	s, ok := r.services.get(k.Name)
+	if !ok || k.Revision == 0 {
+		return fmt.Errorf("a revision without number, or without its service %s before it", k.Name)
+	}
+	r.setService(s.spec, append(slices.Clone(s.revisions), k))
+	return nil
+}
+
+func (r *restorer) ledger(l *ledger) error {
+	if !r.setLedger(l) {
+		return fmt.Errorf("a ledger without its service %s before it", l.Service)
 	}
 	return nil
 }
@@ -155,7 +186,7 @@ func (r *restorer) instance(i *api.Instance) error {
 	if n := len(r.read); n > 0 && compareRefs(r.read[n-1].Ref(), i.Ref()) >= 0 {
 		return fmt.Errorf("instance %s after %s", i.Ref(), r.read[n-1].Ref())
 	}
-	r.compact(i, r.weights)
+	r.compact(i)
 	r.read = append(r.read, i)
 	return nil
 }
@@ -164,23 +195,13 @@ func (r *restorer) instance(i *api.Instance) error {
 func (r *restorer) finish(lines, want int) error {
 	r.instances = instancesByRef.build(r.read)
 	byNode, perService := map[string][]*api.Instance{}, map[string]int{}
-	var moving, retired, unfit []*api.Instance
 	for _, i := range r.read {
 		byNode[i.Node] = append(byNode[i.Node], i)
-		if i.RetiredAt == nil {
+		if counts(i) {
 			perService[i.Service]++
-		} else {
-			retired = append(retired, i)
 		}
-		if isMoving(i) {
-			moving = append(moving, i)
-		}
-		if len(i.Unfit) > 0 {
-			unfit = append(unfit, i)
-		}
+		r.indexInstance(i)
 	}
-	r.moving, r.retired = instancesByRef.build(moving), instancesByRef.build(retired)
-	r.unfit = instancesByRef.build(unfit)
 	for name, n := range perService {
 		r.count(name, n)
 	}
@@ -196,7 +217,7 @@ func (r *restorer) finish(lines, want int) error {
 	return r.checkFleets()
 }
 
-// checkFleets returns an error unless each fleet has its members and nobody else is one.
+// checkFleets returns an error unless each fleet has all its members and no others.
 func (d *data) checkFleets() error {
 	members := 0
 	for f := range d.fleets.all() {
@@ -212,7 +233,7 @@ func (d *data) checkFleets() error {
 		members += f.Replicas
 	}
 	for i := range d.instances.all() {
-		if i.Fleet != "" && i.RetiredAt == nil {
+		if i.Fleet != "" && counts(i) {
 			members--
 		}
 	}
@@ -222,12 +243,12 @@ func (d *data) checkFleets() error {
 	return nil
 }
 
-// decodeStrict decodes b, which holds one value, of which it knows every field.
+// decodeStrict decodes b, which must hold one value without unknown fields.
 func decodeStrict(b []byte, v any) error {
 	dec := json.NewDecoder(bytes.NewReader(b))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(v); err != nil {
-		return noEOF(err)
+		return err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return errors.New("several values on one line")
@@ -235,52 +256,34 @@ func decodeStrict(b []byte, v any) error {
 	return nil
 }
 
-// noEOF makes the end of the input an error where there should be more.
-func noEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
-}
-
-// lineReader reads lines of any length into memory of its own.
-type lineReader struct {
-	r    *bufio.Reader
-	long []byte
-}
-
-// next returns a line with its end, valid until the next call.
-func (l *lineReader) next() ([]byte, error) {
-	b, err := l.r.ReadSlice('\n')
-	if !errors.Is(err, bufio.ErrBufferFull) {
-		if len(b) > 0 && errors.Is(err, io.EOF) {
-			err = nil // a last line without an end
-		}
-		return b, err
-	}
-	l.long = l.long[:0]
-	for errors.Is(err, bufio.ErrBufferFull) {
-		l.long = append(l.long, b...)
-		b, err = l.r.ReadSlice('\n')
-	}
-	l.long = append(l.long, b...)
-	if errors.Is(err, io.EOF) {
-		err = nil
-	}
-	return l.long, err
-}
-
-// Portable returns v without how far the rotation of the secret is, which is no use to another
+// Portable returns v without the phase of the secret's rotation, which is of no use to another
 // cluster, nor to this one later: see [View.Over].
 func (v *View) Portable() *View {
 	d := v.data
 	d.secret = nil
-	return &View{data: d, changed: make(chan struct{})}
+	return newView(d)
 }
 
-// Over returns what v, the state of a snapshot, is when it takes the place of now, at the given
-// index and time. What the cluster is stays: its id, its nodes, and how far the rotation of its
-// secret is. A node that it no longer has is down.
+// WithSealedVariables returns v with each secret variable of an instance replaced by the result of f.
+func (v *View) WithSealedVariables(f func(ref api.Ref, name, stored string) string) *View {
+	t := txn{data: v.data, at: v.index}
+	for have := range v.instances.all() {
+		if have.Settings == nil || len(have.Settings.Sealed) == 0 {
+			continue
+		}
+		i := *have
+		i.Settings = have.Settings.Clone()
+		for name, stored := range have.Settings.Sealed {
+			i.Settings.Sealed[name] = f(i.Ref(), name, stored)
+		}
+		t.setInstance(&i)
+	}
+	return newView(t.data)
+}
+
+// Over returns v, the state of a snapshot, as it is when it replaces now at the given index and
+// time. The cluster keeps its id, its nodes and the phase of its secret's rotation. Nodes that
+// only the snapshot has are down. Instances keep their present data.
 func (v *View) Over(now *View, index uint64, at time.Time) (*View, error) {
 	if have, used := now.MinStateVersion(), v.StateVersion(); have < used {
 		return nil, api.Errorf(api.CodeConflict,
@@ -289,6 +292,7 @@ func (v *View) Over(now *View, index uint64, at time.Time) (*View, error) {
 	d := v.data
 	d.clusterID, d.index, d.secret = now.clusterID, index, now.secret
 	d.stateVersion = max(v.stateVersion, now.stateVersion)
+	d.runs = v.runsOver(now, at)
 	for n := range v.Nodes() {
 		if _, ok := now.nodes.get(n.ID); !ok && n.Reachable() {
 			gone := *n
@@ -300,5 +304,40 @@ func (v *View) Over(now *View, index uint64, at time.Time) (*View, error) {
 	for n := range now.Nodes() {
 		d.setNode(n)
 	}
-	return &View{data: d, changed: make(chan struct{})}, nil
+	d.replicas = replicasByRef.tree()
+	if v.clusterID == now.clusterID {
+		d = followData(d, now, at)
+		d.keepReplicas(now)
+	}
+	return newView(d), nil
+}
+
+// followData returns the restored state d with the data and programs where they are now. A restore
+// moves no files, so the snapshot's placement of an instance that has moved leads to an outdated copy.
+func followData(d data, now *View, at time.Time) data {
+	present := txn{data: now.data, now: at, remember: now.MinStateVersion() >= RememberVersion}
+	t := txn{data: d, at: d.index}
+	for i := range now.instances.all() {
+		if saved, ok := d.instances.get(i.Ref()); ok {
+			t.setInstance(placedLike(saved, i))
+		} else {
+			present.keepRemains(i) // the restore removes it
+		}
+	}
+	for left := range present.remains.all() {
+		t.stateVersion = max(t.stateVersion, RememberVersion)
+		t.remains = t.remains.put(left)
+		if saved, ok := d.instances.get(left.Ref()); ok {
+			t.setInstance(placedLike(saved, t.takeRemains(left.Ref(), false)))
+		}
+	}
+	return t.data
+}
+
+// placedLike returns a copy of saved with the placement and the last report of other.
+func placedLike(saved, other *api.Instance) *api.Instance {
+	i := *saved
+	i.Node, i.Generation, i.Previous = other.Node, other.Generation, other.Previous
+	i.DataNode, i.Ending, i.Observed = other.DataNode, other.Ending, other.Observed
+	return &i
 }

@@ -8,7 +8,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// EndRetired removes what was retired at Before or earlier, whatever routes lead to it.
+// EndRetired removes the instances that were retired at Before or earlier, whatever routes lead to
+// them.
 type EndRetired struct {
 	Before time.Time `json:"before"`
 }
@@ -25,11 +26,11 @@ func (c *EndRetired) apply(t *txn) (any, error) {
 	return ended, nil
 }
 
-// Retired yields the instances that were deleted while a stored route led to them, and that
-// serve it until none does, ordered by service and id.
+// Retired yields the instances that were deleted while a stored route led to them, ordered by
+// service and id. They serve until no route leads to them.
 func (v *View) Retired() iter.Seq[*api.Instance] { return v.retired.all() }
 
-// listed returns an instance that is there for users: one that is not retired.
+// listed returns an instance that users see: one that is not retired.
 func (d *data) listed(ref api.Ref) (*api.Instance, bool) {
 	i, ok := d.instances.get(ref)
 	if !ok || i.RetiredAt != nil {
@@ -40,19 +41,16 @@ func (d *data) listed(ref api.Ref) (*api.Instance, bool) {
 
 // retiredFleet returns the retired members of a fleet.
 func (d *data) retiredFleet(fleet api.Ref) (members []*api.Instance) {
-	for i := range d.retired.from(api.Ref{Service: fleet.Service}) {
-		if i.Service != fleet.Service {
-			break
-		}
-		if i.Fleet == fleet.ID {
+	for i := range ofService(d.retired, fleet.Service) {
+		if i.Service == fleet.Service && i.Fleet == fleet.ID { // an empty name means no service here
 			members = append(members, i)
 		}
 	}
 	return members
 }
 
-// remove deletes instances that belong together: one, or the members of a fleet. If a stored
-// route leads to them and they are to retire, they go on for it.
+// remove deletes instances that belong together: one, or the members of a fleet. With retire, those
+// that run are kept for the stored routes that lead to them.
 func (t *txn) remove(retire bool, instances ...*api.Instance) {
 	retire, now := retire && t.routed(instances), t.now
 	for _, have := range instances {
@@ -66,8 +64,8 @@ func (t *txn) remove(retire bool, instances ...*api.Instance) {
 	}
 }
 
-// endUnrouted removes what was retired for the sake of a route that has changed or is gone,
-// if no other one leads there.
+// endUnrouted removes the retired instances that a changed or deleted route led to, if no other
+// route leads there.
 func (t *txn) endUnrouted(was *api.Route) {
 	if t.retired.len == 0 {
 		return

@@ -6,8 +6,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// PutRoute creates or replaces a route. What its backends name need not exist. It is
-// refused while another route has one of its hosts with one of its paths.
+// PutRoute creates or replaces a route. Its backends may name what does not exist. It is refused
+// while another route has one of its hosts with one of its paths.
 type PutRoute struct {
 	Route   api.Route `json:"route"`
 	IfMatch *uint64   `json:"if_match,omitempty"`
@@ -19,15 +19,15 @@ type DeleteRoute struct {
 	IfMatch *uint64 `json:"if_match,omitempty"`
 }
 
-// ChangeRoutes makes several changes of routes as one, so that hosts and paths can change
-// hands: two routes are in each other's way only if they are once all is done. To make it
-// again changes nothing: what is as wanted stays, and what is to be removed may be gone.
+// ChangeRoutes makes several changes of routes at once, so that routes can swap hosts and paths:
+// only the result must be free of conflicts. The same command again changes nothing: a route that
+// is as wanted stays, and one to delete may be gone.
 type ChangeRoutes struct {
 	Put    []PutRoute    `json:"put,omitempty"`
 	Delete []DeleteRoute `json:"delete,omitempty"`
 }
 
-// claim says that the requests for a host and path are a route's.
+// claim says which route the requests for a host and path belong to.
 type claim struct {
 	at    address
 	route string
@@ -70,8 +70,8 @@ func (c *PutRoute) apply(t *txn) (any, error) {
 	return r, nil
 }
 
-// revise returns what a put makes of the route that there is, nil for none; it returns nil if
-// that stays as it is.
+// revise returns the route as it is after the put; nil if it stays as it is. have is the present
+// route, nil for none.
 func (c *PutRoute) revise(t *txn, have *api.Route) (*api.Route, error) {
 	r := c.Route
 	if r.Name == "" {
@@ -114,7 +114,7 @@ func (c *DeleteRoute) apply(t *txn) (any, error) {
 
 // apply returns the routes of Put as they are stored.
 func (c *ChangeRoutes) apply(t *txn) (any, error) {
-	if err := c.once(); err != nil {
+	if err := c.checkNames(); err != nil {
 		return nil, err
 	}
 	var was []*api.Route
@@ -153,7 +153,7 @@ func (c *ChangeRoutes) apply(t *txn) (any, error) {
 	}
 	for _, r := range out {
 		if r.Revision != t.at {
-			continue // it stays as it is
+			continue // unchanged
 		}
 		if err := t.setRoute(r); err != nil {
 			return nil, err
@@ -166,8 +166,8 @@ func (c *ChangeRoutes) apply(t *txn) (any, error) {
 	return out, nil
 }
 
-// once returns an error if a route is named twice.
-func (c *ChangeRoutes) once() error {
+// checkNames returns an error if a route is named twice.
+func (c *ChangeRoutes) checkNames() error {
 	named := make(map[string]bool, len(c.Put)+len(c.Delete))
 	for i := range c.Put {
 		named[c.Put[i].Route.Name] = true
@@ -181,7 +181,7 @@ func (c *ChangeRoutes) once() error {
 	return nil
 }
 
-// setRoute stores a route that is not there, and must not be changed afterwards.
+// setRoute stores a route whose name is free. r must not be changed afterwards.
 func (d *data) setRoute(r *api.Route) error {
 	d.routes = d.routes.put(r)
 	for _, host := range r.EffectiveHosts() {
@@ -206,7 +206,7 @@ func (d *data) removeRoute(r *api.Route) {
 	}
 }
 
-// String says the address in words.
+// String describes the address in words.
 func (a address) String() string {
 	if a.host == "" {
 		return "path " + a.path + " of the cluster's own domain"

@@ -7,20 +7,20 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Sealed is a value that the state keeps and can't read: encrypted under a secret of the
-// cluster, by whoever put it here.
+// Sealed is a value that the state keeps but can't read. Whoever put it here encrypted it
+// under a secret of the cluster.
 type Sealed struct {
 	Name  string `json:"name"`
 	Value []byte `json:"value"`
-	// SecretID is the id of the secret that it takes to read the value.
+	// SecretID names the secret that opens the value.
 	SecretID  string    `json:"secret_id"`
 	Revision  uint64    `json:"revision,omitempty"`
 	UpdatedAt time.Time `json:"updated_at,omitzero"`
 }
 
-// PutSealed creates or replaces a sealed value. While the cluster's secret is replaced it
-// is taken under the one to use only: once that is the new one, and what is there has been
-// sealed with it, nothing takes the old one any more.
+// PutSealed creates or replaces a sealed value. While the cluster's secret is replaced, the
+// value must be sealed with the secret to use. So once that is the new one, and the leader has
+// sealed the existing values again, nothing needs the old one.
 type PutSealed struct {
 	Name     string  `json:"name"`
 	Value    []byte  `json:"value"`

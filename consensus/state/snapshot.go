@@ -10,8 +10,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// A snapshot is JSON, one value a line: a header, one line an object in order of kind
-// and key, and an end that counts them. The same state gives the same bytes.
+// A snapshot is JSON with one value a line: a header, the objects in order of kind and key,
+// and an end that counts them. The same state gives the same bytes.
 
 const (
 	snapshotFormat  = "tenement state"
@@ -23,8 +23,8 @@ type snapshotHeader struct {
 	Version   int    `json:"version"`
 	Index     uint64 `json:"index"`
 	ClusterID string `json:"cluster_id"`
-	// StateVersion is set once it is more than 1. A build that does not know it is too old
-	// to understand the rest, and refuses the snapshot for it.
+	// StateVersion is set once it is more than 1. A build that does not know this field is too
+	// old to understand the rest, and refuses the snapshot because of it.
 	StateVersion int `json:"state_version,omitempty"`
 }
 
@@ -41,9 +41,14 @@ type snapshotLine struct {
 	Secret    *Secret        `json:"secret,omitempty"`
 	Sealed    *Sealed        `json:"sealed,omitempty"`
 	Route     *api.Route     `json:"route,omitempty"`
-	// Revision is another revision of a service that instances run.
+	// Revision is another revision of a service that is kept.
 	Revision *api.Service `json:"revision,omitempty"`
+	Ledger   *ledger      `json:"ledger,omitempty"`
 	Remains  *Remains     `json:"remains,omitempty"`
+	Replica  *api.Replica `json:"replica,omitempty"`
+	Run      *api.Run     `json:"run,omitempty"`
+	JobClock *JobClock    `json:"job_clock,omitempty"`
+	Bundle   *api.Bundle  `json:"bundle,omitempty"`
 }
 
 type snapshotEnd struct {
@@ -64,69 +69,64 @@ func (v *View) WriteTo(w io.Writer) (int64, error) {
 
 func (v *View) writeLines(out io.Writer) error {
 	enc := json.NewEncoder(out)
-	if err := enc.Encode(snapshotHeader{snapshotFormat, snapshotVersion, v.index, v.clusterID, v.stateVersion}); err != nil {
-		return err
+	err := enc.Encode(snapshotHeader{snapshotFormat, snapshotVersion, v.index, v.clusterID, v.stateVersion})
+	put := func(l snapshotLine) {
+		if err == nil {
+			err = enc.Encode(l)
+		}
 	}
 	// Nodes, services and fleets first: restoring an instance looks them up.
-	if err := writeAll(enc, v.Nodes(), func(n *api.Node) snapshotLine { return snapshotLine{Node: n} }); err != nil {
-		return err
+	for n := range v.Nodes() {
+		put(snapshotLine{Node: n})
 	}
-	if err := writeAll(enc, v.Services(), func(s *api.Service) snapshotLine { return snapshotLine{Service: s} }); err != nil {
-		return err
+	for s := range v.Services() {
+		put(snapshotLine{Service: s})
 	}
-	if err := writeAll(enc, v.revisions(), func(s *api.Service) snapshotLine { return snapshotLine{Revision: s} }); err != nil {
-		return err
+	for l := range v.revisions() {
+		put(l)
 	}
-	if err := writeAll(enc, v.fleets.all(), func(f *api.Fleet) snapshotLine { return snapshotLine{Fleet: f} }); err != nil {
-		return err
+	for f := range v.fleets.all() {
+		put(snapshotLine{Fleet: f})
 	}
-	if err := v.writeInstances(out); err != nil {
-		return err
+	if err == nil {
+		err = v.writeInstances(out)
 	}
-	if err := writeAll(enc, v.tokens.all(), func(t *api.Token) snapshotLine { return snapshotLine{Token: t} }); err != nil {
-		return err
+	for t := range v.tokens.all() {
+		put(snapshotLine{Token: t})
 	}
-	if err := writeAll(enc, v.joinTokens.all(), func(t *api.JoinToken) snapshotLine { return snapshotLine{JoinToken: t} }); err != nil {
-		return err
+	for t := range v.joinTokens.all() {
+		put(snapshotLine{JoinToken: t})
 	}
 	if v.secret != nil {
-		if err := enc.Encode(snapshotLine{Secret: v.secret}); err != nil {
-			return err
-		}
+		put(snapshotLine{Secret: v.secret})
 	}
-	if err := writeAll(enc, v.sealed.all(), func(s *Sealed) snapshotLine { return snapshotLine{Sealed: s} }); err != nil {
-		return err
+	for s := range v.sealed.all() {
+		put(snapshotLine{Sealed: s})
 	}
-	if err := writeAll(enc, v.routes.all(), func(r *api.Route) snapshotLine { return snapshotLine{Route: r} }); err != nil {
-		return err
+	for r := range v.routes.all() {
+		put(snapshotLine{Route: r})
 	}
-	if err := writeAll(enc, v.remains.all(), func(r *Remains) snapshotLine { return snapshotLine{Remains: r} }); err != nil {
-		return err
+	for r := range v.replicas.all() {
+		put(snapshotLine{Replica: r})
 	}
-	return enc.Encode(snapshotLine{End: &snapshotEnd{Objects: v.objects()}})
+	for r := range v.remains.all() {
+		put(snapshotLine{Remains: r})
+	}
+	for b := range v.bundles.all() {
+		put(snapshotLine{Bundle: b})
+	}
+	v.runs.write(put)
+	put(snapshotLine{End: &snapshotEnd{Objects: v.objects()}})
+	return err
 }
-
-func writeAll[T any](enc *json.Encoder, all iter.Seq[*T], line func(*T) snapshotLine) error {
-	for object := range all {
-		if err := enc.Encode(line(object)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-const (
-	beforeInstance = `{"instance":`
-	afterInstance  = "}\n"
-)
 
 // writeInstances writes what enc.Encode(snapshotLine{Instance: i}) would.
 func (v *View) writeInstances(out io.Writer) error {
 	var line jsonWriter
 	for i := range v.instances.all() {
-		line.b = append(line.b[:0], beforeInstance...)
+		line.b = append(line.b[:0], `{"instance":`...)
 		line.instance(i)
-		line.raw(afterInstance)
+		line.raw("}\n")
 		if line.err != nil {
 			return line.err
 		}
@@ -138,26 +138,28 @@ func (v *View) writeInstances(out io.Writer) error {
 }
 
 func (d *data) objects() int {
-	n := d.nodes.len + d.services.len + d.fleets.len + d.instances.len + d.tokens.len + d.joinTokens.len + d.sealed.len + d.routes.len + d.remains.len
+	n := d.nodes.len + d.services.len + d.fleets.len + d.instances.len + d.tokens.len + d.joinTokens.len + d.sealed.len + d.routes.len + d.remains.len + d.bundles.len
 	for range d.revisions() {
 		n++
 	}
+	n += d.runs.objects() + d.replicas.len
 	if d.secret != nil {
 		n++
 	}
 	return n
 }
 
-// revisions yields the revisions that instances run of services that have a rollout, but
-// for the newest ones.
-func (d *data) revisions() iter.Seq[*api.Service] {
-	return func(yield func(*api.Service) bool) {
-		for rolling := range d.rolling.all() {
-			s, _ := d.services.get(rolling.Name)
+// revisions yields the lines of the kept revisions and of the ledgers.
+func (d *data) revisions() iter.Seq[snapshotLine] {
+	return func(yield func(snapshotLine) bool) {
+		for s := range d.services.all() {
 			for _, r := range s.revisions {
-				if !yield(r) {
+				if !yield(snapshotLine{Revision: r}) {
 					return
 				}
+			}
+			if s.ledger != nil && !yield(snapshotLine{Ledger: s.ledger}) {
+				return
 			}
 		}
 	}

@@ -2,7 +2,7 @@ package state
 
 import (
 	"io"
-	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -12,17 +12,16 @@ import (
 // Store holds the current version of the state. Apply and Restore belong to one
 // goroutine; everything else may be called from any.
 type Store struct {
-	weights *weights
-	view    atomic.Pointer[View]
+	view atomic.Pointer[View]
 
-	mu     sync.Mutex // guards events, and orders their change with that of view
+	mu     sync.Mutex // guards events; view changes under it too, so that both fit
 	events ring
 }
 
 // New returns an empty store.
 func New() *Store {
-	s := &Store{weights: newWeights()}
-	s.view.Store(&View{data: newData(), changed: make(chan struct{})})
+	s := &Store{}
+	s.view.Store(newView(newData()))
 	return s
 }
 
@@ -41,11 +40,11 @@ type Result struct {
 
 // Apply applies log entries in their order, and shows readers the outcome of all of them
 // at once. It returns the results of each entry's commands. A command that fails changes
-// nothing. After one that can't be read nothing more is applied, for what the rest would
-// do to the state that it leads to nobody can tell: the error wraps ErrUnreadable.
+// nothing. A command that can't be read ends it with an error that wraps ErrUnreadable: the
+// rest was meant for a state that this store does not know.
 func (s *Store) Apply(entries ...[]byte) ([][]Result, error) {
 	results := make([][]Result, len(entries))
-	w := writer{data: s.View().data, weights: s.weights}
+	w := writer{data: s.View().data}
 	var err error
 	for i, e := range entries {
 		if results[i], err = w.applyEntry(e); err != nil {
@@ -59,9 +58,8 @@ func (s *Store) Apply(entries ...[]byte) ([][]Result, error) {
 // writer applies commands to data of its own.
 type writer struct {
 	data
-	weights *weights
-	events  []api.Event
-	txn     txn // room for the one at work
+	events []api.Event
+	txn    txn // reused for each command
 }
 
 func (w *writer) applyEntry(entry []byte) ([]Result, error) {
@@ -87,7 +85,7 @@ func (w *writer) apply(c *Command) Result {
 		return Result{Err: api.Errorf(api.CodeInternal, "apply command: want exactly one operation")}
 	}
 	t := &w.txn
-	*t = txn{data: w.data, weights: w.weights, at: w.index + 1, now: c.Time, remember: c.Remember}
+	*t = txn{data: w.data, at: w.index + 1, now: c.Time, remember: c.Remember}
 	object, err := op.apply(t)
 	if err != nil {
 		return Result{Err: err}
@@ -111,7 +109,7 @@ func (s *Store) publish(d data, events []api.Event) {
 	}
 	s.mu.Lock()
 	s.events.add(events)
-	s.view.Store(&View{data: d, changed: make(chan struct{})})
+	s.view.Store(newView(d))
 	s.mu.Unlock()
 	close(before.changed)
 }
@@ -119,18 +117,18 @@ func (s *Store) publish(d data, events []api.Event) {
 // View returns the current version of the state.
 func (s *Store) View() *View { return s.view.Load() }
 
-// Preview returns what the command would result in if it were applied now, and whether
-// it would change anything. A command that would not need not go through the log.
+// Preview returns the result that the command would have now, and whether it would change
+// anything. A command that changes nothing need not go through the log.
 func (s *Store) Preview(c *Command) (res Result, changes bool) {
 	before := s.View().data
-	w := writer{data: before, weights: s.weights}
+	w := writer{data: before}
 	res = w.apply(c)
 	return res, w.index != before.index
 }
 
-// Events returns what happened after the given index, oldest first, and a channel that
-// is closed when more has happened. If that is no longer known ok is false, and the
-// caller has to start again from a View.
+// Events returns the events after the given index, oldest first, and a channel that the next
+// change closes. If they are forgotten ok is false, and the caller has to start again from a
+// View.
 func (s *Store) Events(after uint64) (events []api.Event, changed <-chan struct{}, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -138,20 +136,20 @@ func (s *Store) Events(after uint64) (events []api.Event, changed <-chan struct{
 	return events, s.View().changed, ok
 }
 
-// Snapshot returns the current version, to be written out whenever it suits.
+// Snapshot returns the current version, to be written at any time.
 func (s *Store) Snapshot() io.WriterTo { return s.View() }
 
 // Restore replaces the state with what a snapshot holds; if it can't be read the state
 // stays as it is. Events up to the snapshot are no longer known.
 func (s *Store) Restore(r io.Reader) error {
-	d, err := readSnapshot(r, s.weights)
+	d, err := readSnapshot(r)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	s.events = ring{floor: d.index}
 	before := s.View()
-	s.view.Store(&View{data: d, changed: make(chan struct{})})
+	s.view.Store(newView(d))
 	s.mu.Unlock()
 	close(before.changed)
 	return nil
@@ -181,11 +179,6 @@ func (r *ring) after(index uint64) ([]api.Event, bool) {
 	if index < r.floor {
 		return nil, false
 	}
-	first, _ := slices.BinarySearchFunc(r.events, index+1, func(e api.Event, want uint64) int {
-		if e.Index < want {
-			return -1
-		}
-		return 1
-	})
+	first := sort.Search(len(r.events), func(i int) bool { return r.events[i].Index > index })
 	return r.events[first:len(r.events):len(r.events)], true
 }

@@ -25,8 +25,8 @@ func (c *SyncFile) apply(t *txn) (any, error) {
 	return nil, c.syncInstances(t)
 }
 
-// owns reports whether it is for this file to remove what came from source: it declared
-// it, or a node did that did not say which it is.
+// owns reports whether this file may remove an object of that source and node. An empty node is
+// one that did not name itself.
 func (c *SyncFile) owns(source api.Source, node string) bool {
 	return source == api.SourceFile && (node == c.Node || node == "")
 }
@@ -35,7 +35,7 @@ func (c *SyncFile) syncInstances(t *txn) error {
 	refs := slices.Clone(c.Instances)
 	slices.SortFunc(refs, compareRefs)
 	refs = slices.Compact(refs)
-	// What goes makes room for what comes, so that renaming the last of max_instances works.
+	// Removing comes first and makes room, so that renaming the last of max_instances works.
 	for i := range t.instances.all() {
 		if !c.owns(i.Source, i.SourceNode) || i.RetiredAt != nil {
 			continue
@@ -44,18 +44,22 @@ func (c *SyncFile) syncInstances(t *txn) error {
 			t.remove(c.Retire, i)
 		}
 	}
+	settings := make(map[api.Ref]*api.Settings, len(c.Settings))
+	for n := range c.Settings {
+		settings[c.Settings[n].Ref] = &c.Settings[n].Settings
+	}
 	for _, ref := range refs {
-		if err := t.declareInstance(ref, c.Node); err != nil {
+		if err := t.declareInstance(ref, c.Node, settings[ref]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// declareInstance creates a missing instance, and makes an existing one the file's.
-func (t *txn) declareInstance(ref api.Ref, node string) error {
-	// Spelt out, because a default that changes in api one day must not change what
-	// the commands of today do.
+// declareInstance creates a missing instance, or makes an existing one belong to the file.
+func (t *txn) declareInstance(ref api.Ref, node string, settings *api.Settings) error {
+	// The defaults are spelt out: if they change in api, the commands of today must mean the
+	// same.
 	weight := 100
 	i := api.Instance{Service: ref.Service, ID: ref.ID, Desired: api.DesiredRunning, Weight: &weight}
 	if have, ok := t.listed(ref); ok {
@@ -64,7 +68,11 @@ func (t *txn) declareInstance(ref api.Ref, node string) error {
 		}
 		i = *have
 	}
+	var err error
+	if i.Settings, err = t.declaredSettings(&i, node, settings); err != nil {
+		return err
+	}
 	i.Source, i.SourceNode = api.SourceFile, node
-	_, err := t.putInstance(i, false)
+	_, err = t.putInstance(i, false)
 	return err
 }

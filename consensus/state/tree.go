@@ -20,8 +20,8 @@ type order[K, V any] struct {
 
 func (o *order[K, V]) tree() tree[K, V] { return tree[K, V]{order: o} }
 
-// build returns the tree of values, which are in order and no two under one key. It is
-// faster than to put them, and leaves no litter.
+// build returns the tree of values, which are in order and have different keys. It is
+// faster than many puts, and leaves no garbage.
 func (o *order[K, V]) build(values []V) tree[K, V] {
 	return tree[K, V]{order: o, root: build(values), len: len(values)}
 }
@@ -117,6 +117,14 @@ func takeMin[V any](n *node[V]) (V, *node[V]) {
 	}
 	value, left := takeMin(n.left)
 	return value, balance(n.value, left, n.right)
+}
+
+// keep returns the tree with value if it belongs there, else without the key of value.
+func (t tree[K, V]) keep(value V, belongs bool) tree[K, V] {
+	if belongs {
+		return t.put(value)
+	}
+	return t.delete(t.order.key(value))
 }
 
 // all yields every value in order.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -10,7 +11,6 @@ import (
 // command succeeds.
 type txn struct {
 	data
-	weights *weights
 	at      uint64    // the index if the command has an effect
 	now     time.Time // the command's time
 	changed bool      // whether the command has had an effect
@@ -25,7 +25,8 @@ func (t *txn) emit(e api.Event) {
 	t.events = append(t.events, e)
 }
 
-// match checks an If-Match condition against the current revision, 0 for none.
+// match checks an If-Match condition against the current revision, which is 0 for an object
+// that does not exist.
 func match(want *uint64, have uint64, kind, key string) error {
 	if want == nil || *want == have {
 		return nil
@@ -36,8 +37,8 @@ func match(want *uint64, have uint64, kind, key string) error {
 	return api.Errorf(api.CodeStaleRevision, "change %s %s: its revision is %d, not %d", kind, key, have, *want)
 }
 
-// repeated reports whether a put that only creates is the one that has made what is there,
-// and finds its own work: whoever sent it has not heard the answer.
+// repeated reports whether a put that only creates finds its own work: its first answer did
+// not reach the sender. key is that of the put, have that of the existing object.
 func repeated(ifMatch *uint64, key, have string) bool {
 	return ifMatch != nil && *ifMatch == 0 && key != "" && key == have
 }
@@ -76,34 +77,55 @@ func (c *PutService) apply(t *txn) (any, error) {
 	if err := match(c.IfMatch, revision, "service", c.Service.Name); err != nil {
 		return nil, err
 	}
+	if err := t.checkBundle(c.Service.Name, c.Service.Bundle); err != nil {
+		return nil, err
+	}
 	return t.putService(c.Service, c.Rollout), nil
 }
 
-// putService stores what users write of s. With rollout its instances get another program
-// one after the other, else all at once.
+// putService stores what users write of s. With rollout, the instances get a changed program
+// one after the other, else all at once. A service with a bundle or a ledger always has rollouts.
 func (t *txn) putService(s api.Service, rollout bool) *api.Service {
-	s.CreatedAt, s.Rollout = t.now, nil
+	fromFile := s.Source == api.SourceFile
 	have, ok := t.services.get(s.Name)
-	if ok {
-		if have.spec.Equal(&s) {
-			if r := have.spec.Rollout; r != nil && r.State == api.RolloutHalted {
-				return t.resumeRollout(have)
-			}
+	t.inherit(&s, have)
+	if ok && (rollout || s.Bundle != "" || have.ledger != nil || have.spec.Rollout != nil) {
+		d := t.draft(have)
+		if fromFile {
+			d.keepEdits(&s)
+		}
+		if !d.declare(&s, fromFile) && len(d.Edited) == len(have.history().Edited) {
 			return have.spec
 		}
-		s.Name, s.CreatedAt, s.CreateKey = have.spec.Name, have.spec.CreatedAt, have.spec.CreateKey
+		return d.store()
+	}
+	switch {
+	case ok && have.spec.Equal(&s):
+		return have.spec
+	case s.Bundle != "":
+		return t.newDraft(&s).store()
 	}
 	s.Revision, s.UpdatedAt = t.at, t.now
-	var revisions []*api.Service
-	if ok && (rollout || have.spec.Rollout != nil) {
-		revisions = t.startRollout(have, &s)
-	}
-	t.storeService(&s, revisions)
+	t.storeService(&s, nil)
 	t.forgetUnfit(s.Name, "")
 	return &s
 }
 
+// inherit clears what users don't write of s, and gives it what it keeps of have, which may be nil.
+func (t *txn) inherit(s *api.Service, have *service) {
+	s.CreatedAt, s.Rollout, s.Built, s.ProgramRevision = t.now, nil, "", 0
+	if have != nil {
+		s.Name, s.CreatedAt, s.CreateKey = have.spec.Name, have.spec.CreatedAt, have.spec.CreateKey
+		s.Bundle = cmp.Or(s.Bundle, have.spec.Bundle)
+	}
+	if s.Bundle == api.BundleNone {
+		s.Bundle = ""
+	}
+}
+
 func (t *txn) storeService(s *api.Service, revisions []*api.Service) {
+	t.dropUndeclared(s)
+	t.dropReplicas(s)
 	t.setService(s, revisions)
 	t.emit(api.Event{Type: api.EventServiceUpdated, Key: s.Name, Service: s})
 }
@@ -121,19 +143,14 @@ func (c *DeleteService) apply(t *txn) (any, error) {
 }
 
 func (t *txn) deleteService(name string) {
-	for i := range t.instances.from(api.Ref{Service: name}) {
-		if i.Service != name {
-			break
-		}
+	for i := range ofService(t.instances, name) {
 		t.deleteInstance(i)
 	}
-	for f := range t.fleets.from(api.Ref{Service: name}) {
-		if f.Service != name {
-			break
-		}
+	for f := range ofService(t.fleets, name) {
 		t.deleteFleet(f)
 	}
 	t.services, t.rolling = t.services.delete(name), t.rolling.delete(name)
+	t.runs.drop(api.Ref{Service: name})
 	t.emit(api.Event{Type: api.EventServiceDeleted, Key: name})
 }
 
@@ -144,7 +161,7 @@ func (c *PutInstance) apply(t *txn) (any, error) {
 	}
 	var revision uint64
 	if have, ok := t.listed(ref); ok {
-		if repeated(c.IfMatch, c.Instance.CreateKey, have.CreateKey) {
+		if key := c.Instance.CreateKey; key != nil && have.CreateKey != nil && repeated(c.IfMatch, *key, *have.CreateKey) {
 			return have, nil
 		}
 		revision = have.Revision
@@ -152,11 +169,11 @@ func (c *PutInstance) apply(t *txn) (any, error) {
 	if err := match(c.IfMatch, revision, "instance", ref.String()); err != nil {
 		return nil, err
 	}
-	return t.putInstance(c.Instance, c.Instance.DataNode == api.DataNone)
+	return t.putWithSettings(c.Instance)
 }
 
-// putInstance stores what users write of i; the rest stays, or is empty at first, unless a
-// retired one has the name: its program is the new one's.
+// putInstance stores what users write of i. The rest stays as it is. A new instance starts
+// without it, unless a retired one has the name: it takes over that one's program.
 func (t *txn) putInstance(i api.Instance, fresh bool) (*api.Instance, error) {
 	have, exists := t.listed(i.Ref())
 	if _, any := t.instances.get(i.Ref()); any && fresh {
@@ -183,12 +200,12 @@ func (t *txn) putInstance(i api.Instance, fresh bool) (*api.Instance, error) {
 	return &i, nil
 }
 
-// keepProgram gives i what the leader and its node have written of the one that has its name, or
-// the data that are left of that, unless it is to start fresh.
+// keepProgram gives i what the leader and the node have written of the instance that has its
+// name. If there is none, i gets the data that the last one left, unless it is to start fresh.
 func (t *txn) keepProgram(i *api.Instance, fresh bool) {
 	was, ok := t.instances.get(i.Ref())
 	if !ok {
-		was = t.heir(i.Ref(), fresh)
+		was = t.takeRemains(i.Ref(), fresh)
 	}
 	i.Node, i.Generation, i.Observed = was.Node, was.Generation, was.Observed
 	i.Previous, i.DataNode, i.Ending, i.ServiceRevision = was.Previous, was.DataNode, was.Ending, was.ServiceRevision
@@ -208,7 +225,8 @@ func (t *txn) roomFor(ref api.Ref) error {
 }
 
 func (t *txn) storeInstance(i *api.Instance) {
-	t.compact(i, t.weights)
+	t.compact(i)
+	t.checkReplica(i)
 	t.setInstance(i)
 	t.emit(api.Event{Type: api.EventInstanceUpdated, Key: i.Ref().String(), Instance: i})
 }
@@ -228,11 +246,12 @@ func (c *DeleteInstance) apply(t *txn) (any, error) {
 	return have, nil
 }
 
-// deleteInstance removes an instance. The event of a retired one has it: for users it was
-// gone before.
+// deleteInstance removes an instance. The event of a retired one carries the instance, because
+// for users it was gone before.
 func (t *txn) deleteInstance(i *api.Instance) {
-	t.leave(i)
+	t.keepRemains(i)
 	t.removeInstance(i)
+	t.runs.drop(i.Ref())
 	e := api.Event{Type: api.EventInstanceDeleted, Key: i.Ref().String()}
 	if i.RetiredAt != nil {
 		e.Instance = i

@@ -6,9 +6,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// StateVersion is the newest version of the commands that this build understands. A
-// command, or a field of one, that an older build does not know makes a new version:
-// such a build can't read it, and stops. [View.Allows] keeps it from being written.
+// StateVersion is the newest version of the commands that this build understands. Each new
+// command, and each new field of one, needs a new version: an older build can't read it, and
+// stops. [View.Allows] keeps such commands from being written too early.
 const StateVersion = 5
 
 // Needs returns the state version that a node must understand to read the command.
@@ -34,7 +34,7 @@ func (c *Command) Removes() bool {
 }
 
 func needs(op operation) int {
-	isNew := true // what has no case here came with version 2
+	isNew := true // commands without a case here came with version 2
 	switch c := op.(type) {
 	case *InitCluster, *DeleteService, *DeleteToken:
 		isNew = false
@@ -42,12 +42,16 @@ func needs(op operation) int {
 		return since(5, c.Retire)
 	case *DeleteFleet:
 		return max(2, since(5, c.Retire))
-	case *Roll, *EndRetired, *NodeBehind, *ChangeRoutes, *ForgetData, *Adopt:
+	case *Roll, *EndRetired, *NodeBehind, *ChangeRoutes, *ForgetData, *Adopt, *PutBundle, *ForgetBundles:
+		return 5
+	case *Deploy, *Steer, *Rollback, *RestoreData, *DeployOne:
 		return 5
 	case *DeleteNode:
 		return max(2, since(4, c.DataLost))
 	case *PutToken:
 		return max(since(2, c.IfMatch != nil), since(5, c.Token.CreateKey != ""))
+	case *Reseal, *StartRun, *CancelRun, *ReportRun, *PlanRuns, *ReportReplicas:
+		return 5
 	case *PutFleet:
 		return max(2, since(5, c.Fleet.CreateKey != ""))
 	case *PutRoute:
@@ -73,6 +77,7 @@ func needs(op operation) int {
 		return least
 	case *SyncFile:
 		least := max(since(2, c.Node != ""), since(5, c.Rollout || c.Retire))
+		least = max(least, since(5, len(c.Settings) > 0))
 		for i := range c.Services {
 			least = max(least, serviceNeeds(&c.Services[i]))
 		}
@@ -81,7 +86,7 @@ func needs(op operation) int {
 	return since(2, isNew)
 }
 
-// since returns the version if the command has what came with it.
+// since returns the version if the command uses something that came with it, else 1.
 func since(version int, has bool) int {
 	if has {
 		return version
@@ -97,13 +102,17 @@ func serviceNeeds(s *api.Service) int {
 		since(3, len(s.SecretEnv) > 0),
 		since(4, limited || len(s.IsolationFallbacks) > 0 || len(s.Mounts) > 0 || s.Network != ""),
 		since(5, s.CreateKey != ""),
-		since(5, s.Rollout != nil),
+		since(5, s.Rollout != nil || s.ProgramRevision != 0 || s.RolloutRules != nil || len(s.Jobs) > 0),
+		since(5, s.Bundle != "" || s.Build != "" || s.Built != "" || s.Migrate != ""),
+		since(5, s.StorageReplicas != 0 || s.StorageReplicateEvery != 0),
+		since(5, s.Port != 0 || len(s.Writable) > 0),
 	)
 }
 
 func instanceNeeds(i *api.Instance) int {
 	isNew := i.Pin != "" || i.SourceNode != "" || i.Fleet != "" || i.Previous != nil || i.DataNode != ""
-	least := max(since(2, isNew), since(5, len(i.Unfit) > 0 || i.ServiceRevision != 0 || i.CreateKey != "" || i.RetiredAt != nil || i.DataNode == api.DataNone || i.Ending != nil))
+	least := max(since(2, isNew), since(5, len(i.Unfit) > 0 || i.ServiceRevision != 0 || i.CreateKey != nil || i.RetiredAt != nil || i.DataNode == api.DataNone || i.Ending != nil))
+	least = max(least, since(5, i.Settings != nil))
 	if i.Observed == nil {
 		return least
 	}
@@ -111,18 +120,19 @@ func instanceNeeds(i *api.Instance) int {
 }
 
 func observedNeeds(o *api.Observed) int {
-	return max(since(4, o.Isolation != "" || o.OOMKills != 0 || o.PidsRefused != 0 || o.Throttled), since(5, o.Unable || o.NoData || o.Trouble != ""))
+	return max(since(4, o.Isolation != "" || o.OOMKills != 0 || o.PidsRefused != 0 || o.Throttled), since(5, o.Unable || o.NoData || o.Trouble != "" || o.SettingsRevision != 0))
 }
 
-// Trim leaves out of a command what a member that is to be upgraded yet could not read, as
-// far as nobody depends on it: so what the cluster could do before goes on working.
+// Trim removes from a command the fields that an older member could not read, as far as
+// nobody depends on them. So everything that the cluster could do before an upgrade works
+// during it.
 func (v *View) Trim(c *Command) {
 	if v.Allows(c) == nil {
 		return
 	}
 	switch {
 	case c.Report != nil:
-		c.Report.Reports = Plain(c.Report.Reports, v.MinStateVersion())
+		c.Report.Reports = reportsFor(c.Report.Reports, v.MinStateVersion())
 	case c.DescribeNode != nil:
 		c.DescribeNode.Node.Vote, c.DescribeNode.Node.Behind = nil, ""
 		if v.MinStateVersion() < 4 {
@@ -139,7 +149,7 @@ func (v *View) Trim(c *Command) {
 	case c.PutService != nil:
 		c.PutService.Service.CreateKey = ""
 	case c.PutInstance != nil:
-		c.PutInstance.Instance.CreateKey = ""
+		c.PutInstance.Instance.CreateKey = nil
 	case c.PutFleet != nil:
 		c.PutFleet.Fleet.CreateKey = ""
 	case c.PutRoute != nil:
@@ -149,9 +159,9 @@ func (v *View) Trim(c *Command) {
 	}
 }
 
-// Plain returns reports without what came after the given version, but not before version 4:
-// nobody depends on that.
-func Plain(reports []api.Report, version int) []api.Report {
+// reportsFor returns reports without the fields that a node of the given version does not know,
+// as far as they came with version 4 or later: nobody depends on those.
+func reportsFor(reports []api.Report, version int) []api.Report {
 	out := slices.Clone(reports)
 	for i := range out {
 		o := &out[i].Observed
@@ -175,8 +185,8 @@ func nodeNeeds(n *api.Node) int {
 // versionOf returns the state version that a node understands.
 func versionOf(n *api.Node) int { return max(1, n.StateVersion) }
 
-// StateVersion returns the state version that a node must understand to be part of the
-// cluster: the newest that any command has needed so far.
+// StateVersion returns the state version that a node must understand to be in the cluster:
+// the newest that any command has needed so far.
 func (v *View) StateVersion() int { return max(1, v.stateVersion) }
 
 // MinStateVersion returns the state version that every node of the cluster understands.
@@ -196,8 +206,8 @@ func (v *View) Allows(c *Command) error {
 		return nil // nodes that can't read what is there already are not let in
 	}
 	for n := range v.Nodes() {
-		// A node that is about to say how new it is counts as what it says: else an old
-		// cluster of one could never become a new one.
+		// A node that describes itself counts as it describes itself. Otherwise an old cluster
+		// of one node could never become a new one.
 		if d := c.describes(); d != nil && d.ID == n.ID {
 			n = d
 		}

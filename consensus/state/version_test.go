@@ -86,7 +86,7 @@ func notZero(v reflect.Value) {
 		v.SetUint(1)
 	case reflect.Map:
 		v.Set(reflect.MakeMap(v.Type()))
-		v.SetMapIndex(reflect.ValueOf("k"), reflect.ValueOf("v"))
+		v.SetMapIndex(reflect.ValueOf("k"), reflect.Zero(v.Type().Elem()))
 	}
 }
 
@@ -238,6 +238,9 @@ func TestTrim(t *testing.T) {
 	d.must(describe("n2", func(n *api.Node) { n.StateVersion = 4 }))
 	var all []Command
 	for _, l := range leaves(reflect.TypeFor[Command](), "", nil) {
+		if strings.Contains(l.path, "deploy.") {
+			continue // an older node knows nothing of that command
+		}
 		if strings.HasSuffix(l.path, ".create_key") || strings.HasSuffix(l.path, ".retire") {
 			var c Command
 			l.fill(reflect.ValueOf(&c).Elem())

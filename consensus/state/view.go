@@ -7,16 +7,18 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// View is one version of the state. It never changes, costs nothing to hold but the
-// memory of what has changed since, and every object it returns is shared: read only.
+// View is one version of the state. It never changes. Holding it costs only the memory of
+// what has changed since. The objects that it returns are shared and must not be changed.
 type View struct {
 	data
 	changed chan struct{}
 }
 
-// Index returns how many commands have changed anything so far: commands that failed,
-// or found things as they wanted them, don't count. It orders all versions, and is what
-// revisions and events carry.
+func newView(d data) *View { return &View{data: d, changed: make(chan struct{})} }
+
+// Index returns how many commands have changed anything so far; commands that failed, or
+// found things as they wanted them, don't count. It orders all versions. Revisions and
+// events carry it.
 func (v *View) Index() uint64 { return v.index }
 
 // Changed returns a channel that is closed by the first change after v.
@@ -51,16 +53,7 @@ func (v *View) Instance(ref api.Ref) (*api.Instance, bool) { return v.instances.
 // Instances yields the instances of a service, or of all with "", ordered by service
 // and id.
 func (v *View) Instances(service string) iter.Seq[*api.Instance] {
-	if service == "" {
-		return v.instances.all()
-	}
-	return func(yield func(*api.Instance) bool) {
-		for i := range v.instances.from(api.Ref{Service: service}) {
-			if i.Service != service || !yield(i) {
-				return
-			}
-		}
-	}
+	return ofService(v.instances, service)
 }
 
 // InstanceCount returns the number of instances of a service, or of all with "".
@@ -74,23 +67,6 @@ func (v *View) InstanceCount(service string) int {
 	return 0
 }
 
-// Unplaced yields the instances that are on no node, ordered by service and id.
-func (v *View) Unplaced() iter.Seq[*api.Instance] { return v.onNode("") }
-
-// InstancesOn yields the instances that are placed on a node, ordered by service and id.
-func (v *View) InstancesOn(node string) iter.Seq[*api.Instance] { return v.onNode(node) }
-
-func (d *data) onNode(node string) iter.Seq[*api.Instance] {
-	t := d.byNode // as it is now, however d goes on
-	return func(yield func(*api.Instance) bool) {
-		for i := range t.from(placed{node: node}) {
-			if i.Node != node || !yield(i) {
-				return
-			}
-		}
-	}
-}
-
 // InstanceCountOn returns the number of instances that are placed on a node.
 func (v *View) InstanceCountOn(node string) int {
 	if h, ok := v.nodes.get(node); ok {
@@ -99,8 +75,8 @@ func (v *View) InstanceCountOn(node string) int {
 	return 0
 }
 
-// Moving yields the instances whose previous node still serves them, or whose data are
-// on another node than they, ordered by service and id.
+// Moving yields the instances that a previous node still serves, or whose data or ending
+// program are on another node, ordered by service and id.
 func (v *View) Moving() iter.Seq[*api.Instance] { return v.moving.all() }
 
 // Unfit yields the instances that a node could not execute, ordered by service and id.
@@ -110,18 +86,7 @@ func (v *View) Unfit() iter.Seq[*api.Instance] { return v.unfit.all() }
 func (v *View) Fleet(ref api.Ref) (*api.Fleet, bool) { return v.fleets.get(ref) }
 
 // Fleets yields the fleets of a service, or all with "", ordered by service and name.
-func (v *View) Fleets(service string) iter.Seq[*api.Fleet] {
-	if service == "" {
-		return v.fleets.all()
-	}
-	return func(yield func(*api.Fleet) bool) {
-		for f := range v.fleets.from(api.Ref{Service: service}) {
-			if f.Service != service || !yield(f) {
-				return
-			}
-		}
-	}
-}
+func (v *View) Fleets(service string) iter.Seq[*api.Fleet] { return ofService(v.fleets, service) }
 
 // Node returns a node by id.
 func (v *View) Node(id string) (*api.Node, bool) {
@@ -179,7 +144,7 @@ func (v *View) Hash() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// equalObserved compares what the two mean, not where their pointers point.
+// equalObserved compares values, not pointers.
 func equalObserved(a, b *api.Observed) bool {
 	if a == nil || b == nil {
 		return a == b
@@ -195,3 +160,6 @@ func equalPtr[T comparable](a, b *T) bool {
 	}
 	return *a == *b
 }
+
+// Unplaced yields the instances that are on no node, ordered by service and id.
+func (v *View) Unplaced() iter.Seq[*api.Instance] { return v.InstancesOn("") }

@@ -16,32 +16,36 @@ import (
 type Config struct {
 	// Listener is the peer port. It is closed with the transport.
 	Listener net.Listener
-	// Advertise is the address at which other nodes reach the port. Default: the
-	// listener's, which does for one that is bound to a single address.
+	// Advertise is the address at which other nodes reach the port. Default: the listener's,
+	// which is enough if that is bound to a single address.
 	Advertise string
 	// NodeID is this node's id.
 	NodeID string
-	// Keyring says whom to trust. It is followed: connections that were made under a
-	// secret end when the secret is removed.
+	// Keyring says whom to trust. When a secret is removed from it, the connections that were
+	// made under that secret end.
 	Keyring *secret.Keyring
 	// Handler answers peer HTTP. [PeerID] tells it who asks.
 	Handler http.Handler
-	// JoinHandler answers those who have a join token but no certificate yet; see
+	// JoinHandler answers new nodes, which have a join token but no certificate yet; see
 	// [JoinHandler]. Nil refuses them.
 	JoinHandler http.Handler
-	// Allow returns why a node must not talk to this one, nil if it may. It is asked for
-	// each Raft stream and each HTTP request. Default: all that have a certificate may.
+	// Allow returns why a node must not talk to this one; nil if it may. It is called for each
+	// Raft stream and each HTTP request. Default: all nodes with a certificate may.
 	Allow func(nodeID string) error
-	// AddressesOf returns where a node's peer port may be, the likeliest first. The node is
-	// looked for where it was last met before that; see [Transport.Met].
+	// AddressesOf returns where a node's peer port may be, the likeliest first. The address where
+	// the node was last met is tried before these; see [Transport.Met].
 	AddressesOf func(nodeID string) []string
+	// AddressOf returns one more address of a node, if it knows one.
+	//
+	// Deprecated: use AddressesOf.
+	AddressOf func(nodeID string) (string, bool)
 
 	// DialTimeout bounds making a connection, the handshake included. Default 5 s.
 	DialTimeout time.Duration
-	// HandshakeTimeout bounds the handshake of one who connects. Default 5 s.
+	// HandshakeTimeout bounds the handshake of an accepted connection. Default 5 s.
 	HandshakeTimeout time.Duration
-	// MaxUnproven is how many connections there may be whose other side has not proven
-	// who it is; one more ends the oldest. Default 256.
+	// MaxUnproven bounds the accepted connections whose peer has not proven its identity; one
+	// more ends the oldest. Default 256.
 	MaxUnproven int
 	// RaftTimeout bounds each of Raft's messages. Default 5 s.
 	RaftTimeout time.Duration

@@ -12,20 +12,19 @@ import (
 	"github.com/tenement-fleet/tenement/consensus/secret"
 )
 
-// conn is one TCP connection under TLS. It leaves its set when it is closed, whoever
-// closes it.
+// conn is one TCP connection under TLS. Close removes it from its set.
 type conn struct {
 	net.Conn
 	set *conns
 
 	// Guarded by set.mu.
-	unproven *list.Element // in set.unproven, until the other side has proven its id
+	unproven *list.Element // in set.unproven, until the peer has proven its id
 	evicted  bool
-	ca       string // fingerprint of the CA that the other side's certificate is of
-	release  func() // undoes what use did
+	ca       string // fingerprint of the CA that signed the peer's certificate
+	release  func() // see conns.use
 
 	// Set once, before the connection is handed on.
-	peer  string // the other side's node id
+	peer  string // the node id
 	proto string
 }
 
@@ -35,8 +34,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// SyscallConn gives the socket to a pool that looks, before it uses a connection again,
-// whether the other side has closed it.
+// SyscallConn gives the socket to a connection pool, which checks whether the peer has closed it
+// before using it again.
 func (c *conn) SyscallConn() (syscall.RawConn, error) {
 	if sc, ok := c.Conn.(syscall.Conn); ok {
 		return sc.SyscallConn()
@@ -54,9 +53,8 @@ type conns struct {
 	closed   bool
 }
 
-// accepted takes in a connection that somebody made to us. When there are too many that
-// have proven nothing, the oldest goes: an honest handshake takes milliseconds, so that
-// the oldest is one who only wants to keep the place.
+// accepted adds a connection that was made to this node. If too many are unproven it closes the
+// oldest: an honest handshake takes milliseconds, so the oldest is the least likely to be one.
 func (s *conns) accepted(raw net.Conn) (*conn, bool) {
 	s.mu.Lock()
 	c, ok := s.add(raw)
@@ -75,7 +73,7 @@ func (s *conns) accepted(raw net.Conn) (*conn, bool) {
 	return c, ok
 }
 
-// dialled takes in a connection that we made.
+// dialled adds a connection that this node made.
 func (s *conns) dialled(raw net.Conn) (*conn, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +90,7 @@ func (s *conns) add(raw net.Conn) (*conn, bool) {
 	return c, true
 }
 
-// prove notes whom c is connected to, by what TLS has verified.
+// prove notes the peer of c, by the certificates that TLS has verified.
 func (s *conns) prove(c *conn, state tls.ConnectionState) error {
 	if len(state.VerifiedChains) == 0 {
 		return errors.New("the peer showed no certificate")
@@ -120,7 +118,7 @@ func (s *conns) prove(c *conn, state tls.ConnectionState) error {
 	return nil
 }
 
-// use calls release when c is closed; at once if it is.
+// use makes c call release when it is closed; at once if it is closed already.
 func (s *conns) use(c *conn, release func()) {
 	s.mu.Lock()
 	_, open := s.all[c]
@@ -154,7 +152,7 @@ func (s *conns) wasEvicted(c *conn) bool {
 	return c.evicted
 }
 
-// trust sets the CAs that count, and ends the connections of others.
+// trust sets the trusted CAs, and ends connections under others.
 func (s *conns) trust(cas []*secret.CA) {
 	trusted := make(map[string]bool, len(cas))
 	for _, ca := range cas {

@@ -3,23 +3,23 @@ package transport
 import (
 	"context"
 	"crypto/tls"
+	"net"
 	"slices"
 	"sync"
 	"time"
 )
 
-// nextPlace is how long a node may be silent at one address before it is also looked for at
-// the next.
+// nextPlace is how long a node may be silent at one address before the next one is tried too.
 const nextPlace = 250 * time.Millisecond
 
-// Met notes where a node was met: its certificate was shown there.
+// Met notes that a node showed its certificate at an address.
 func (t *Transport) Met(nodeID, address string) {
 	t.met.Store(nodeID, address)
 	t.told.Delete(nodeID)
 }
 
-// Told notes where a node says that it is. That is where it is looked for first from then on,
-// and next where it was met: it may not know at which address it is reached from here.
+// Told notes where a node says that it is. That address is tried first from then on, and next the
+// one where the node was met: the node may not know at which address this node reaches it.
 func (t *Transport) Told(nodeID, address string) { t.told.Store(nodeID, address) }
 
 // Meetings returns the addresses at which other nodes were met last, or say that they are.
@@ -51,30 +51,35 @@ func (t *Transport) places(node, fallback string) []string {
 	for _, address := range t.cfg.AddressesOf(node) {
 		add(address)
 	}
+	if t.cfg.AddressOf != nil {
+		if address, ok := t.cfg.AddressOf(node); ok {
+			add(address)
+		}
+	}
 	add(fallback)
 	return out
 }
 
-// dial connects to a node, wherever it is: at one of the addresses that are known for it, or at
-// fallback. It has been verified, when dial returns, that the node at the other end is the
-// wanted one. An error is that of the likeliest address.
-func (t *Transport) dial(ctx context.Context, node, fallback, proto string) (*tls.Conn, error) {
+// dial connects to a node at one of the addresses that are known for it, or at fallback. When it
+// returns, the peer has proven that it is the wanted node. An error is that of the likeliest
+// address.
+func (t *Transport) dial(ctx context.Context, node, fallback, proto string) (net.Conn, error) {
 	places := t.places(node, fallback)
 	switch len(places) {
 	case 0:
-		return nil, notReached(t.fail(node, "", ErrNoAddress))
+		return nil, t.failDial(node, "", ErrNoAddress)
 	case 1:
 		return t.dialAt(ctx, node, places[0], proto)
 	}
 	return t.dialEach(ctx, node, places, proto)
 }
 
-// dialEach tries one place after the other, the next once the one before has failed or been
-// silent for a while.
-func (t *Transport) dialEach(ctx context.Context, node string, places []string, proto string) (*tls.Conn, error) {
+// dialEach tries one address after the other. The next one begins when the one before has failed,
+// or has been silent for a while.
+func (t *Transport) dialEach(ctx context.Context, node string, places []string, proto string) (net.Conn, error) {
 	type try struct {
 		place int
-		conn  *tls.Conn
+		conn  net.Conn
 		err   error
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -120,24 +125,25 @@ func (t *Transport) dialEach(ctx context.Context, node string, places []string, 
 	return nil, likeliest
 }
 
-func (t *Transport) dialAt(ctx context.Context, node, address, proto string) (*tls.Conn, error) {
+// dialAt connects to a node at an address, or to any node of the cluster there if node is "".
+func (t *Transport) dialAt(ctx context.Context, node, address, proto string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.cfg.DialTimeout)
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)() //nolint:contextcheck // ends with the caller or with t
 	raw, err := t.dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
-		return nil, notReached(t.fail(node, address, err))
+		return nil, t.failDial(node, address, err)
 	}
 	c, ok := t.conns.dialled(raw)
 	if !ok {
-		return nil, notReached(t.fail(node, address, ErrClosed))
+		return nil, t.failDial(node, address, ErrClosed)
 	}
 	tc := tls.Client(c, t.clientConfig(node, proto))
 	if err := t.provePeer(ctx, tc, c, node); err != nil {
 		_ = c.Close()
-		return nil, notReached(t.fail(node, address, err))
+		return nil, t.failDial(node, address, err)
 	}
-	t.Met(node, address)
+	t.Met(c.peer, address)
 	t.conns.use(c, t.metrics.connection(proto, "out"))
 	return tc, nil
 }

@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unackedMost is how long sent bytes may go unacknowledged before the kernel gives the
-// connection up; by itself it would try for a quarter of an hour.
+// unackedMost is how long sent bytes may go unacknowledged before the kernel gives up the
+// connection. By default it would try for a quarter of an hour.
 const unackedMost = 30 * time.Second
 
 func newDialer() net.Dialer {

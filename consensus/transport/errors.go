@@ -14,25 +14,24 @@ import (
 // Kind is a kind of failure. Each is an error, for errors.Is.
 type Kind string
 
-// The kinds of failure. What watches nodes must tell them apart: one whose machine refuses
-// has lost its process, one that is silent may be slow or cut off.
+// The kinds of failure. The leader, which watches nodes, must tell them apart: a node whose machine
+// refuses has lost its process, a silent one may be slow or cut off.
 const (
-	// ErrRefused means that the machine answers and the process does not: the connection
-	// was refused, reset or ended.
+	// ErrRefused means that the machine answers but the process does not: the connection was
+	// refused, reset or ended.
 	ErrRefused Kind = "connection refused or ended"
 	// ErrTimeout means that nothing came in time.
 	ErrTimeout Kind = "no answer in time"
-	// ErrUnreachable means that the network knows no way to the machine.
+	// ErrUnreachable means that the network has no route to the machine.
 	ErrUnreachable Kind = "no way to the machine"
 	// ErrIdentity means that another node of the cluster answered.
 	ErrIdentity Kind = "another node answered"
 	// ErrCertificate means that one side does not accept the other's certificate: another
 	// cluster's, or not valid by one side's clock.
 	ErrCertificate Kind = "certificate not accepted"
-	// ErrNotAllowed means that the node does not take Raft's messages from this one: its
-	// Allow refuses it.
+	// ErrNotAllowed means that the node's Allow refuses Raft's messages from this one.
 	ErrNotAllowed Kind = "refused as a member"
-	// ErrNoAddress means that nobody has said where the node is.
+	// ErrNoAddress means that no address of the node is known.
 	ErrNoAddress Kind = "no address is known"
 	// ErrClosed means that the transport of this node is closed.
 	ErrClosed Kind = "transport is closed"
@@ -71,8 +70,8 @@ func (e *Error) Unwrap() []error {
 	return []error{e.Kind, e.Err}
 }
 
-// KindOf returns the kind of an error of a connection to a peer, also of one met while
-// reading or writing; "" if it says nothing about the peer.
+// KindOf returns the kind of an error of a connection to a peer, also of an error of reading or
+// writing; "" if it says nothing about the peer.
 func KindOf(err error) Kind {
 	if kind, ok := errors.AsType[Kind](err); ok {
 		return kind
@@ -83,8 +82,8 @@ func KindOf(err error) Kind {
 		}
 		return ErrCertificate
 	}
-	// An alert of the peer. In TLS 1.3 it judges our certificate after our side of the
-	// handshake is over, so that the first read meets it.
+	// An alert of the peer. In TLS 1.3 the peer checks our certificate after our side of the
+	// handshake is over, so that the first read returns the alert.
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		return ErrCertificate
 	}
@@ -109,7 +108,7 @@ func KindOf(err error) Kind {
 	return ""
 }
 
-// fail makes an *Error of what went wrong on the way to a node; one that is one stays.
+// fail makes an *Error of an error on the way to a node, unless it is one already.
 func (t *Transport) fail(node, address string, err error) error {
 	if _, ok := errors.AsType[*Error](err); ok {
 		return err
@@ -127,12 +126,21 @@ func (t *Transport) fail(node, address string, err error) error {
 	return &Error{Node: node, Address: address, Kind: kind, Err: err}
 }
 
-// isOurs reports whether the certificate of the wrong node is at least of this cluster.
-// TLS compares names before it looks for the CA.
+// failDial is fail for an error of making a connection: nothing was sent over it.
+func (t *Transport) failDial(node, address string, err error) error {
+	err = t.fail(node, address, err)
+	if e, ok := errors.AsType[*Error](err); ok {
+		e.Dial = true
+	}
+	return err
+}
+
+// isOurs reports whether the certificate of a wrong node is at least of this cluster. It is needed
+// because TLS compares names before it looks for the CA.
 func (t *Transport) isOurs(err error) bool {
 	verify, ok := errors.AsType[*tls.CertificateVerificationError](err)
 	if !ok || len(verify.UnverifiedCertificates) == 0 {
-		return true // found by our own comparison, after the CA was checked
+		return true // prove found the wrong name, after TLS had checked the CA
 	}
 	_, bad := verify.UnverifiedCertificates[0].Verify(x509.VerifyOptions{
 		Roots: t.cfg.Keyring.Pool(), CurrentTime: t.cfg.Now(),

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,8 +20,8 @@ import (
 const (
 	maxStreams     = 250
 	maxHeaderBytes = 64 << 10 // a proxied request's 32 KiB, and what peers add
-	// ServerIdle is after how long the port ends an idle HTTP connection. Clients must be
-	// quicker, so that no request meets a connection that is just being closed.
+	// ServerIdle is how long the port keeps an idle HTTP connection. Clients must close theirs
+	// earlier, so that no request meets a connection that is just being closed.
 	ServerIdle = 3 * time.Minute
 	clientIdle = 90 * time.Second
 	// maxForwarders is how many idle connections of a [Transport.Forwarder] are kept.
@@ -29,8 +30,8 @@ const (
 
 type peerKey struct{}
 
-// PeerID returns the id of the node that sent the request with this context: proven by
-// its certificate.
+// PeerID returns the id of the node that sent the request with this context. The node's
+// certificate has proven it.
 func PeerID(ctx context.Context) (string, bool) {
 	id, ok := ctx.Value(peerKey{}).(string)
 	return id, ok
@@ -60,7 +61,7 @@ func (t *Transport) newHTTPServer() *http.Server {
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			id, err := peerOf(c)
 			if err != nil {
-				return ctx // serveHTTP refuses what has no id
+				return ctx // serveHTTP refuses requests without an id
 			}
 			return WithPeerID(ctx, id)
 		},
@@ -85,13 +86,16 @@ func (t *Transport) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		writeProblem(w, err)
 		return
 	}
-	t.cfg.Handler.ServeHTTP(w, r)
+	(*cmp.Or(t.handler.Load(), &t.cfg.Handler)).ServeHTTP(w, r)
 }
+
+// SetHandler replaces [Config.Handler] for all later requests.
+func (t *Transport) SetHandler(h http.Handler) { t.handler.Store(&h) }
 
 func writeProblem(w http.ResponseWriter, err error) {
 	e, ok := errors.AsType[*api.Error](err)
 	if !ok {
-		e = api.Errorf(api.CodeInternal, "internal error") // what it is stays here
+		e = api.Errorf(api.CodeInternal, "internal error") // the cause is not told to the peer
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.Header().Set("Cache-Control", "no-store")
@@ -111,13 +115,9 @@ func (t *Transport) newPool(proto string) *http.Transport {
 			if err != nil {
 				return nil, fmt.Errorf("dial peer: %w", err)
 			}
-			c, err := t.dial(ctx, strings.TrimSuffix(host, secret.DNSName("")), "", proto)
-			if err != nil {
-				return nil, err
-			}
-			return c, nil
+			return t.dial(ctx, strings.TrimSuffix(host, secret.DNSName("")), "", proto)
 		},
-		// A machine that vanished is noticed although nothing ends its connections.
+		// Pings find a machine that vanished without ending its connections.
 		HTTP2: &http.HTTP2Config{
 			SendPingTimeout: 5 * time.Second, PingTimeout: 5 * time.Second, WriteByteTimeout: 10 * time.Second,
 		},
@@ -127,19 +127,19 @@ func (t *Transport) newPool(proto string) *http.Transport {
 	}
 }
 
-// Client returns an HTTP client whose requests all go to the node with the given id,
-// whatever the host in their URL ("https://peer/…" reads well). All clients share a pool
-// of HTTP/2 connections. The node's address is looked up when a connection is made. Errors
-// are *[Error]; errors while reading a body are classified by [KindOf]. It has no time-out:
-// contexts bound requests. Redirects are not followed.
+// Client returns an HTTP client whose requests all go to the node with the given id, whatever
+// the host in their URL ("https://peer/…" reads well). All clients share a pool of HTTP/2
+// connections. The node's address is looked up when a connection is made. Errors are *[Error];
+// [KindOf] classifies errors of reading a body. The client has no time-out, so contexts must
+// bound requests. It does not follow redirects.
 func (t *Transport) Client(nodeID string) *http.Client { return t.client(t.pool, nodeID) }
 
-// Prober returns a client as Client does, but with connections of its own, so that
-// nothing large delays an answer by which a node is judged.
+// Prober returns a client as Client does, but with connections of its own, so that no large
+// answer delays that of a probe.
 func (t *Transport) Prober(nodeID string) *http.Client { return t.client(t.probes, nodeID) }
 
-// Forwarder returns a client as Client does, but for HTTP/1.1: a connection carries one
-// request at a time, for half of what one costs over HTTP/2.
+// Forwarder returns a client as Client does, but for HTTP/1.1. A connection carries one request at
+// a time, but a request costs half as much as over HTTP/2.
 func (t *Transport) Forwarder(nodeID string) *http.Client { return t.client(t.forwards, nodeID) }
 
 func (t *Transport) client(pool *http.Transport, nodeID string) *http.Client {
@@ -175,26 +175,39 @@ func (p *peerTripper) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// DialHTTP1 returns a new connection to the node for HTTP/1.1, for a client that does its
-// own pooling. It must not be kept idle as long as [ServerIdle].
+// Dial is [Transport.DialHTTP2] or [Transport.DialHTTP1].
+func (t *Transport) Dial(ctx context.Context, nodeID string, http2 bool) (net.Conn, error) {
+	if http2 {
+		return t.DialHTTP2(ctx, nodeID)
+	}
+	return t.DialHTTP1(ctx, nodeID)
+}
+
+// DialHTTP1 returns a new connection to the node for HTTP/1.1, for a client that does its own
+// pooling. The client must close it when it has been idle for less than [ServerIdle].
 func (t *Transport) DialHTTP1(ctx context.Context, nodeID string) (net.Conn, error) {
-	c, err := t.dial(ctx, nodeID, "", protoHTTP1)
+	return t.dial(ctx, nodeID, "", protoHTTP1)
+}
+
+// DialHTTP2 is [Transport.DialHTTP1] for HTTP/2. The connection does not show that it is TLS.
+func (t *Transport) DialHTTP2(ctx context.Context, nodeID string) (net.Conn, error) {
+	c, err := t.dial(ctx, nodeID, "", protoHTTP2)
 	if err != nil {
 		return nil, err
 	}
-	return c, nil
+	return plain{c}, nil
 }
 
-// plain hides from net/http that a connection is TLS with a protocol that it does not
-// know: it would close it.
+// plain hides that a connection is TLS. net/http closes TLS connections whose protocol it does
+// not know.
 type plain struct{ net.Conn }
 
-// handlers counts those that run, so that Close can wait for them.
+// handlers counts the running handlers, so that Close can wait for them.
 type handlers struct {
 	mu     sync.Mutex
 	n      int
 	closed bool
-	idle   chan struct{} // made with closed; closed when n == 0, too
+	idle   chan struct{} // set with closed; closed once n is 0
 }
 
 func (h *handlers) enter() bool {
@@ -216,7 +229,7 @@ func (h *handlers) leave() {
 	}
 }
 
-// wait lets none in any more and waits until all have left.
+// wait refuses new handlers and waits until all have left.
 func (h *handlers) wait(ctx context.Context) error {
 	h.mu.Lock()
 	if !h.closed {

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"crypto/tls"
 	"errors"
 	"net/http"
 	"strings"
@@ -164,7 +165,7 @@ func TestRenewalWhileConnectionsGoOn(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
+		return c.(*tls.Conn).ConnectionState().PeerCertificates[0].SerialNumber.String()
 	}
 	last := serial()
 	for range 24 { // two years, a month at a time

@@ -21,11 +21,11 @@ import (
 const (
 	joinPath    = "/join"
 	joinName    = "join.tenement"
-	joinTimeout = 15 * time.Second // of one address; redeeming a ticket is a write of the cluster
+	joinTimeout = 15 * time.Second // for one address; redeeming a ticket is a write of the cluster
 	maxJoinBody = 4 << 10
 )
 
-// joinRequest is what one who has a ticket sends, joinAnswer what he gets for it.
+// joinRequest is what a new node with a ticket sends; joinAnswer is what it gets.
 type joinRequest struct {
 	ID     string `json:"id"`
 	Secret string `json:"secret"`
@@ -58,9 +58,9 @@ func (t *Transport) newJoinServer() *http.Server {
 	return s
 }
 
-// JoinHandler returns a handler for [Config.JoinHandler]: it gives the secrets of k to
-// those whose ticket redeem accepts. Redeem gets the ticket's id and hash, which it must
-// compare in constant time; it counts the use, and its *api.Error is told to the joiner.
+// JoinHandler returns a handler for [Config.JoinHandler]. It gives the secrets of k to a node
+// whose ticket redeem accepts. redeem gets the ticket's id and hash, must compare the hash in
+// constant time, and counts the use. The joiner is told its *api.Error.
 func JoinHandler(k *secret.Keyring, redeem func(ctx context.Context, id string, hash [32]byte) error) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+joinPath, func(w http.ResponseWriter, r *http.Request) {
@@ -89,9 +89,9 @@ func JoinHandler(k *secret.Keyring, redeem func(ctx context.Context, id string, 
 	return mux
 }
 
-// FetchSecrets returns the secrets, the primary first, that a join token leads to: the
-// one in it, or those that a node of the cluster gives for its ticket. That node proves
-// by the CA in the token that it is one, before it is shown the ticket.
+// FetchSecrets returns the cluster's secrets, the primary first, for a join token: the secret in
+// it, or those that a node of the cluster gives for its ticket. Before it sees the ticket, that
+// node must prove with the CA in the token that it is of the cluster.
 func FetchSecrets(ctx context.Context, token secret.JoinToken) ([]secret.Secret, error) {
 	if !token.Secret.IsZero() {
 		return []secret.Secret{token.Secret}, nil
@@ -158,8 +158,7 @@ func fetchFrom(ctx context.Context, address string, token secret.JoinToken) ([]s
 	return readAnswer(b, token.CA)
 }
 
-// IsOf returns nil if whoever answers at the address is of the cluster whose CA has the
-// fingerprint.
+// IsOf returns nil if the server at the address is of the cluster whose CA has the fingerprint.
 func IsOf(ctx context.Context, address, fingerprint string) error {
 	dialer := tls.Dialer{Config: pinned(fingerprint)}
 	c, err := dialer.DialContext(ctx, "tcp", address)
@@ -169,7 +168,7 @@ func IsOf(ctx context.Context, address, fingerprint string) error {
 	return c.Close()
 }
 
-// readAnswer checks that what came is what was asked for.
+// readAnswer returns the secrets of an answer. One of them must be that of the CA.
 func readAnswer(b []byte, fingerprint string) ([]secret.Secret, error) {
 	var answer joinAnswer
 	if err := json.Unmarshal(b, &answer); err != nil {
@@ -195,14 +194,14 @@ func readAnswer(b []byte, fingerprint string) ([]secret.Secret, error) {
 	return nil, errors.New("its answer holds no secret of the CA that the join token names")
 }
 
-// errPin says that whoever answers has not the CA of the token.
+// errPin means that the server does not have the CA of the token.
 var errPin = errors.New("it is not of the cluster that the join token is for, or that cluster's secret was replaced since the token was made: " + cure)
 
-// cure is what to do about a join token that is worth nothing.
+// cure is what to do about a worthless join token.
 const cure = "make a new one, with 'ten join-token' on a server of the cluster"
 
-// pinned returns terms by which a server must belong to the CA with the fingerprint, and
-// show that CA, which the joiner has never seen.
+// pinned returns a TLS configuration that accepts only servers of the CA with the fingerprint.
+// The server must send the CA too, since the joiner has never seen it.
 func pinned(fingerprint string) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
@@ -224,7 +223,7 @@ func pinned(fingerprint string) *tls.Config {
 	}
 }
 
-// explain says in plain words why an address could not be asked.
+// explain adds to the error of asking an address what that means in plain words.
 func explain(err error) error {
 	invalid, bad := errors.AsType[x509.CertificateInvalidError](err)
 	switch {

@@ -30,7 +30,7 @@ func newMetrics(r prometheus.Registerer) (*metrics, error) {
 	return m, errors.Join(r.Register(m.handshakes), r.Register(m.connections))
 }
 
-// connection counts one more until the function it returns is called.
+// connection counts a connection until the returned function is called.
 func (m *metrics) connection(protocol, direction string) (release func()) {
 	g := m.connections.WithLabelValues(protocol, direction)
 	g.Inc()

@@ -23,22 +23,23 @@ const raftPool = 3
 // RaftTransport carries Raft's messages over the peer port. It satisfies raft.Transport,
 // raft.WithPreVote and raft.WithClose.
 //
-// Raft tells its transport the id and the address of the node it wants, but the library's
+// Raft tells its transport the id and the address of the node that it wants, but the library's
 // network transport dials, and keeps streams, by address alone. So the methods here pass
-// "id@address" on as the address: the dialler then knows whom to expect, no stream is ever
-// used for another node that has got the same address, and an address that has changed
-// since Raft wrote it down is replaced when dialling: a member that moves changes nothing in
-// Raft's configuration, and keeps its vote. (The library's own hook, a
-// ServerAddressProvider, sees only the id. But on a restart the replicated state, and with
-// it AddressesOf, may be empty until there is a leader, whom only the addresses in Raft's own
-// configuration can bring about.)
+// "id@address" as the address. Then the dialler knows whom to expect, and no stream is used for
+// another node that has got the same address. If the address has changed since Raft wrote it
+// down, dialling finds the new one: a member that moves changes nothing in Raft's configuration,
+// and keeps its vote.
+//
+// The library's own hook, a ServerAddressProvider, sees only the id. That is not enough on a
+// restart: the replicated state, and with it AddressesOf, may be empty until there is a leader,
+// and electing one takes the addresses in Raft's own configuration.
 type RaftTransport struct {
 	*raft.NetworkTransport
 	t *Transport
 }
 
-// RaftTransport returns the transport for Raft, the same at each call. When Raft closes
-// it, the peer port goes on without.
+// RaftTransport returns the transport for Raft, the same one at each call. The peer port stays
+// open when Raft closes it.
 func (t *Transport) RaftTransport() *RaftTransport { return t.raft }
 
 func newRaftTransport(t *Transport) *RaftTransport {
@@ -49,15 +50,14 @@ func newRaftTransport(t *Transport) *RaftTransport {
 	})}
 }
 
-// Close implements raft.WithClose: all Raft streams end, those included that the library
-// forgets.
+// Close implements raft.WithClose. It ends all Raft streams, also those that the library forgets.
 func (r *RaftTransport) Close() error {
 	err := r.NetworkTransport.Close()
 	r.t.conns.closeIf(func(c *conn) bool { return c.proto == protoRaft })
 	return err
 }
 
-// target joins what the library must not separate.
+// target joins id and address, which the library would separate.
 func target(id raft.ServerID, address raft.ServerAddress) raft.ServerAddress {
 	return raft.ServerAddress(id) + "@" + address
 }
@@ -92,9 +92,8 @@ func (r *RaftTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress,
 	return r.NetworkTransport.InstallSnapshot(id, target(id, at), req, resp, data)
 }
 
-// onFreshStream repeats a call that met a stream which was kept idle while the peer was
-// restarted: else the votes of an election would be lost to streams that are dead. The
-// calls are those that may arrive twice.
+// onFreshStream repeats a call that met a dead stream, one that was idle while the peer restarted.
+// Otherwise the votes of an election would be lost. Only calls that may arrive twice use it.
 func onFreshStream(call func() error) error {
 	var err error
 	for range raftPool + 1 {
@@ -122,14 +121,10 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	}
 	ctx, cancel := context.WithTimeout(s.t.ctx, timeout)
 	defer cancel()
-	c, err := s.t.dial(ctx, id, fallback, protoRaft)
-	if err != nil {
-		return nil, err // not a nil *tls.Conn in an interface
-	}
-	return c, nil
+	return s.t.dial(ctx, id, fallback, protoRaft)
 }
 
-// Addr implements raft.StreamLayer: it is what other nodes are told.
+// Addr implements raft.StreamLayer. Raft tells this address to other nodes.
 func (s *streams) Addr() net.Addr { return advertised(s.t.cfg.Advertise) }
 
 // Accept implements raft.StreamLayer.
@@ -141,12 +136,12 @@ func (s *streams) Accept() (net.Conn, error) {
 	return &stream{Conn: c, patience: s.t.cfg.RaftTimeout}, nil
 }
 
-// stream is one that was accepted. It may be silent between two messages, not within one:
-// Raft's main loop itself reads the snapshot that it is sent, and gives no vote meanwhile.
+// stream is an accepted stream. It may be silent between two messages, but not within one: Raft's
+// main loop itself reads the snapshot that it is sent, and can't vote meanwhile.
 type stream struct {
 	net.Conn
 	patience time.Duration
-	within   bool // a message that is not answered yet
+	within   bool // has read part of a message and not answered yet
 }
 
 // Read implements net.Conn.
@@ -180,7 +175,8 @@ func (advertised) Network() string { return "tcp" }
 // String implements net.Addr.
 func (a advertised) String() string { return string(a) }
 
-// raftLog hands the library's log lines on. What it calls errors are peers that went away.
+// raftLog passes on the library's log lines. Its errors are only warnings here: they tell of peers
+// that went away.
 type raftLog struct{ log *slog.Logger }
 
 // Accept implements hclog.SinkAdapter.
@@ -199,8 +195,8 @@ func (l raftLog) Accept(name string, level hclog.Level, msg string, args ...any)
 	l.log.With("component", name).Log(ctx, to, msg, args...)
 }
 
-// closedHere reports whether an argument is the error of a stream that this node has
-// closed itself, as it closes all of them when it stops.
+// closedHere reports whether an argument is the error of a stream that this node has closed
+// itself. It closes all of them when it stops.
 func closedHere(arg any) bool {
 	err, ok := arg.(error)
 	return ok && errors.Is(err, net.ErrClosed)

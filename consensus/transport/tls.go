@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -25,10 +26,10 @@ const (
 // hintSize is how many digits of a CA's fingerprint a client puts into the server name.
 const hintSize = 16
 
-// serverName is what a client asks for: the node's name, behind a label that lists the
-// CAs the client trusts. While a secret is being replaced a server has two certificates
-// and needs to know which one this client can verify; TLS has an extension for that,
-// which Go does not send. The other way round Go's server does say what it trusts.
+// serverName returns the name that a client asks for: the node's name, after a label that lists
+// the CAs that the client trusts. While a secret is being replaced a server has two certificates
+// and needs to know which one this client can verify. TLS has an extension for that, which Go's
+// client does not send. Go's server does tell clients what it trusts.
 func serverName(name string, fingerprints ...string) string {
 	hints := make([]string, len(fingerprints))
 	for i, f := range fingerprints {
@@ -37,14 +38,15 @@ func serverName(name string, fingerprints ...string) string {
 	return strings.Join(hints, "-") + "." + name
 }
 
-// hinted returns whether a CA is among those in a server name.
+// hinted returns a function that reports whether a CA is among those in a server name.
 func hinted(serverName string) func(*secret.CA) bool {
 	label, _, _ := strings.Cut(serverName, ".")
 	hints := strings.Split(label, "-")
 	return func(ca *secret.CA) bool { return slices.Contains(hints, ca.Fingerprint()[:hintSize]) }
 }
 
-// configFor returns the terms for one who connects: they depend on what he wants.
+// configFor returns the TLS configuration for an accepted connection, by the protocol that the
+// client offers.
 func (t *Transport) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	i := slices.IndexFunc(hello.SupportedProtos, func(p string) bool {
 		return p == protoRaft || p == protoHTTP2 || p == protoHTTP1 || p == protoJoin && t.cfg.JoinHandler != nil
@@ -70,7 +72,7 @@ func (t *Transport) configFor(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// clientConfig returns the terms on which we connect to a node.
+// clientConfig returns the TLS configuration for connecting to a node, or to any with "".
 func (t *Transport) clientConfig(node, proto string) *tls.Config {
 	cas := t.cfg.Keyring.CAs()
 	fingerprints := make([]string, len(cas))
@@ -78,11 +80,12 @@ func (t *Transport) clientConfig(node, proto string) *tls.Config {
 		fingerprints[i] = ca.Fingerprint()
 	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13,
-		ServerName: serverName(secret.DNSName(node), fingerprints...),
-		RootCAs:    t.cfg.Keyring.Pool(),
-		NextProtos: []string{proto},
-		Time:       t.cfg.Now,
+		MinVersion:         tls.VersionTLS13,
+		ServerName:         serverName(secret.DNSName(cmp.Or(node, "any")), fingerprints...),
+		RootCAs:            t.cfg.Keyring.Pool(),
+		InsecureSkipVerify: node == "", //nolint:gosec // provePeer verifies it: TLS can't without a name
+		NextProtos:         []string{proto},
+		Time:               t.cfg.Now,
 		GetClientCertificate: func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			return t.certificates.For(func(ca *secret.CA) bool {
 				return slices.ContainsFunc(request.AcceptableCAs, func(subject []byte) bool {
@@ -93,23 +96,32 @@ func (t *Transport) clientConfig(node, proto string) *tls.Config {
 	}
 }
 
+// provePeer makes the handshake with a server and returns an error unless that is the node, or any
+// node of the cluster with "".
 func (t *Transport) provePeer(ctx context.Context, tc *tls.Conn, c *conn, node string) error {
-	if err := tc.HandshakeContext(ctx); err != nil {
+	err := tc.HandshakeContext(ctx)
+	if err != nil {
 		return err
 	}
-	if err := t.conns.prove(c, tc.ConnectionState()); err != nil {
+	state := tc.ConnectionState()
+	if node == "" {
+		if state.VerifiedChains, err = t.verify(state.PeerCertificates); err != nil {
+			return err
+		}
+	}
+	if err := t.conns.prove(c, state); err != nil {
 		return err
 	}
-	if c.peer != node {
+	if node != "" && c.peer != node {
 		return fmt.Errorf("%w: it is %s", ErrIdentity, c.peer)
 	}
 	return awaitVerdict(ctx, tc)
 }
 
-// In TLS 1.3 the handshake is over for the client before the server has judged its
-// certificate. Who connects would hear of a refusal while reading, or, if it was just
-// writing, see a reset, which looks like a process that has died. So the server's first
-// byte is a verdict, and whether a node could be reached is known when dial returns.
+// In TLS 1.3 the client's handshake is over before the server has checked its certificate. The
+// client would learn of a refusal while reading. If it was just writing it would see a reset, which
+// looks like a process that has died. So the server's first byte is a verdict, and when dial returns
+// it is known whether the node was reached.
 const (
 	verdictWelcome byte = '+'
 	verdictRefused byte = '-'
@@ -130,7 +142,7 @@ func awaitVerdict(ctx context.Context, tc *tls.Conn) error {
 	_, err := tc.Read(verdict[:])
 	switch {
 	case !stop():
-		return ctx.Err() // also if the verdict came at the same moment: the deadline stays
+		return ctx.Err() // also if the verdict came at the same moment: the read deadline is set
 	case err != nil:
 		return err
 	case verdict[0] != verdictWelcome:
@@ -139,8 +151,7 @@ func awaitVerdict(ctx context.Context, tc *tls.Conn) error {
 	return nil
 }
 
-// peerOf returns the node at the other end of a connection that dial returned or that
-// was accepted.
+// peerOf returns the node at the other end of a connection that was dialled or accepted.
 func peerOf(c net.Conn) (string, error) {
 	if tc, ok := c.(*tls.Conn); ok {
 		if c, ok := tc.NetConn().(*conn); ok && c.peer != "" {

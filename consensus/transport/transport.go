@@ -9,10 +9,12 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/tenement-fleet/tenement/consensus/secret"
 	"golang.org/x/time/rate"
+
+	"github.com/tenement-fleet/tenement/consensus/secret"
 )
 
 // closeWait bounds how long Close waits for handlers that were told to end.
@@ -25,20 +27,21 @@ type Transport struct {
 	conns        conns
 	metrics      *metrics
 	dialer       net.Dialer
-	complaints   *rate.Limiter // of warnings about strangers, who could fill the log
-	met          sync.Map      // node id → the address where it was last met
-	told         sync.Map      // node id → address: where it says that it is, until it was met
+	warnings     *rate.Limiter // strangers could fill the log
+	met          sync.Map      // node id → the address where the node was last met
+	told         sync.Map      // node id → the address that the node gave, until it is met again
 
 	raftQueue, httpQueue, joinQueue *queue
 	raft                            *RaftTransport
 	httpServer, joinServer          *http.Server
 	pool, probes, forwards          *http.Transport
 	handlers                        handlers
+	handler                         atomic.Pointer[http.Handler] // see SetHandler
 
 	ctx    context.Context // done when Close begins
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
-	// Of the requests. They are told to end only when their connections are closed, so
+	// requests is the context of all requests. It ends only once their connections are closed, so
 	// that no answer that was cut short looks like a whole one.
 	requests    context.Context
 	endRequests context.CancelFunc
@@ -62,8 +65,8 @@ func New(cfg Config) (*Transport, error) {
 	}
 	t := &Transport{
 		cfg: cfg, certificates: certificates, metrics: m, dialer: newDialer(),
-		conns:      conns{all: map[*conn]struct{}{}, max: cfg.MaxUnproven},
-		complaints: rate.NewLimiter(rate.Every(10*time.Second), 5),
+		conns:    conns{all: map[*conn]struct{}{}, max: cfg.MaxUnproven},
+		warnings: rate.NewLimiter(rate.Every(10*time.Second), 5),
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.requests, t.endRequests = context.WithCancel(context.Background())
@@ -85,23 +88,23 @@ func New(cfg Config) (*Transport, error) {
 // Addr returns the address of the port.
 func (t *Transport) Addr() net.Addr { return t.cfg.Listener.Addr() }
 
-// Disconnect ends all connections from and to a node: after Allow has begun to refuse it,
-// or because it is known to be dead. Those who may make new ones can do so at once.
+// Disconnect ends all connections from and to a node: after Allow has begun to refuse it, or
+// because it is known to be dead. New connections are possible at once, if Allow permits.
 func (t *Transport) Disconnect(nodeID string) {
-	t.closeIdle() // else the next request may be given a connection that is being closed
+	t.closeIdle() // otherwise the next request may get a connection that is being closed
 	t.conns.disconnect(nodeID)
 }
 
-// Retire frees the port for another transport. The requests under way go on, from and to
-// this node, until Close; those that other nodes send next have to be sent there.
+// Retire frees the port for another transport, which gets the next requests of other nodes. The
+// requests under way, from and to this node, go on until Close.
 func (t *Transport) Retire() {
 	ended, cancel := context.WithCancel(t.ctx)
 	cancel()
-	_ = t.Drain(ended) // which only begins
+	_ = t.Drain(ended) // begins to drain, and does not wait
 }
 
-// Drain is Retire, and waits until the requests of other nodes are answered, upgraded
-// connections included, or ctx ends.
+// Drain does what Retire does, and waits until the requests of other nodes are answered and their
+// upgraded connections have ended, or ctx ends.
 func (t *Transport) Drain(ctx context.Context) error {
 	_ = t.cfg.Listener.Close()
 	if err := t.httpServer.Shutdown(ctx); err != nil {
@@ -110,12 +113,12 @@ func (t *Transport) Drain(ctx context.Context) error {
 	return t.handlers.wait(ctx)
 }
 
-// Shutdown is Drain and Close. Raft's streams go on until then.
+// Shutdown is Drain followed by Close. Raft's streams go on until Close.
 func (t *Transport) Shutdown(ctx context.Context) error {
 	return errors.Join(t.Drain(ctx), t.Close()) //nolint:contextcheck // closing takes none
 }
 
-// Close ends all connections and waits until nothing of the transport runs any more.
+// Close ends all connections and waits until all goroutines of the transport have ended.
 func (t *Transport) Close() error {
 	t.once.Do(func() {
 		t.cancel()
@@ -141,7 +144,7 @@ func (t *Transport) Close() error {
 	return t.err
 }
 
-// follow makes the connections obey the keyring.
+// follow applies changes of the keyring to the connections.
 func (t *Transport) follow(changed <-chan struct{}) {
 	for {
 		select {
@@ -150,8 +153,9 @@ func (t *Transport) follow(changed <-chan struct{}) {
 			return
 		}
 		changed = t.cfg.Keyring.Changed()
-		// The next requests use connections under the keys of now, so that few are left
-		// to be cut when the old secret is removed, and none is given one that is being cut.
+		// Without idle connections the next requests make new ones under the present keys. So
+		// few are left to cut when the old secret is removed, and no request gets a connection
+		// that is being cut.
 		t.closeIdle()
 		t.conns.trust(t.cfg.Keyring.CAs())
 	}
@@ -172,7 +176,7 @@ func (t *Transport) accept() {
 			return
 		}
 		if err != nil {
-			// Out of file descriptors, most likely: that passes.
+			// Most likely the process is out of file descriptors, which passes.
 			delay = min(max(2*delay, 5*time.Millisecond), time.Second)
 			t.warn("accept peer connection", "error", err, "retry_in", delay)
 			select {
@@ -189,7 +193,7 @@ func (t *Transport) accept() {
 	}
 }
 
-// handshake finds out who connects and what for, and hands the connection on.
+// handshake finds out who connects and for which protocol, and hands the connection on.
 func (t *Transport) handshake(c *conn) {
 	ctx, cancel := context.WithTimeout(t.ctx, t.cfg.HandshakeTimeout)
 	defer cancel()
@@ -217,15 +221,16 @@ func (t *Transport) prove(ctx context.Context, tc *tls.Conn, c *conn) (proto str
 	state := tc.ConnectionState()
 	proto = state.NegotiatedProtocol
 	if proto == protoJoin {
-		return proto, nil // stays among the unproven, which bounds how many there are
+		return proto, nil // stays unproven, so that the number of joiners is bounded
 	}
 	if err := t.conns.prove(c, state); err != nil {
 		return "", err
 	}
 	verdict := verdictWelcome
 	if proto == protoRaft {
-		// Asked after the peer is noted: either Allow refuses, or Disconnect finds it. For
-		// HTTP it is asked at each request, which can be told the reason.
+		// Allow comes after the peer is noted, so that a node which is just being removed is
+		// either refused here or found by Disconnect. For HTTP, Allow is called for each
+		// request, which can be told the reason.
 		if err = t.cfg.Allow(c.peer); err != nil {
 			verdict, err = verdictRefused, fmt.Errorf("node %s is refused: %w", c.peer, err)
 		}
@@ -245,16 +250,16 @@ func (t *Transport) dispatch(proto string, tc *tls.Conn, c *conn) {
 	}
 }
 
-// warn logs what a stranger can cause as often as he likes.
+// warn logs events that a stranger can cause at will. Beyond a rate they are only debug messages.
 func (t *Transport) warn(msg string, args ...any) {
 	level := slog.LevelWarn
-	if !t.complaints.Allow() {
+	if !t.warnings.Allow() {
 		level = slog.LevelDebug
 	}
 	t.cfg.Logger.Log(t.ctx, level, msg, args...)
 }
 
-// queue is a listener that is fed with connections.
+// queue is a listener whose connections come from put.
 type queue struct {
 	addr   net.Addr
 	conns  chan net.Conn

@@ -28,7 +28,7 @@ func webCertificateIsNoNode(t *testing.T, k *secret.Keyring) {
 	a := w.start(t, id(0), k)
 	w.start(t, id(1), k)
 	reach(t, a, id(1))
-	web, err := secret.NewWebCertificates(k, []string{"localhost", "127.0.0.1"}, time.Now).Get(&tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.Ed25519}})
+	web, err := secret.NewWebCertificates(k, []string{"localhost", "127.0.0.1"}, time.Now).For(&tls.ClientHelloInfo{SignatureSchemes: []tls.SignatureScheme{tls.Ed25519}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,12 +4,15 @@
 //	APP_START_DELAY  wait that long before listening
 //	APP_TICK         print a numbered line to stdout that often
 //	APP_FAIL         exit with that code instead of listening
+//	APP_LIFE         exit with code 3 after that long
 //	APP_BEAT         append the monotonic clock, pid and id to that file every 2 ms, for ever
+//	APP_SCATTER      at the end change every hundredth page of that file
 //	APP_LAST         on SIGUSR1 print that many numbered lines and exit
 //
 //	GET /            instance id, pid and number of requests so far
 //	GET /starts      how often the instance was started, from a cache in its data directory
 //	GET /note?text=x keeps the text, if there is one, in its data directory, and tells what it has
+//	GET /file?name=a&text=x  the same for any file; $VARIABLES in the name are replaced
 //	GET /slow?d=1s   answers after d
 //	GET /exit?code=3 ends the program
 //	GET /stream?n=3&d=10ms   n lines, one every d, flushed
@@ -23,7 +26,9 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
+	"io"
 	"log"
 	"net"
 	"net/http"
@@ -45,6 +50,9 @@ func main() {
 		fmt.Fprintln(os.Stderr, "app: told to fail")
 		n, _ := strconv.Atoi(code)
 		os.Exit(n)
+	}
+	if d, err := time.ParseDuration(os.Getenv("APP_LIFE")); err == nil {
+		time.AfterFunc(d, func() { os.Exit(3) })
 	}
 	if path := os.Getenv("APP_BEAT"); path != "" {
 		go beat(path)
@@ -69,6 +77,24 @@ func main() {
 		_ = srv.Close()
 	}()
 	_ = srv.Serve(ln)
+	scatter(os.Getenv("APP_SCATTER"))
+}
+
+// scatter overwrites every hundredth page of a file, if there is one.
+func scatter(path string) {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return
+	}
+	page := make([]byte, 4096)
+	size, err := f.Seek(0, io.SeekEnd)
+	for at := int64(0); at < size && err == nil; at += 100 * 4096 {
+		_, _ = rand.Read(page)
+		_, err = f.WriteAt(page, at)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
 }
 
 // inherited returns what the open descriptors beyond 2 are, but for what the Go runtime
@@ -158,6 +184,7 @@ func routes(starts int, fds []string) http.Handler {
 		fmt.Fprintf(w, "%s %d %d\n", os.Getenv("TENEMENT_INSTANCE"), os.Getpid(), requests.Add(1))
 	})
 	mux.HandleFunc("/note", note)
+	mux.HandleFunc("/file", file)
 	mux.HandleFunc("/starts", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, starts) })
 	mux.HandleFunc("/env", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, strings.Join(os.Environ(), "\n"))
@@ -212,6 +239,22 @@ func note(w http.ResponseWriter, r *http.Request) {
 	}
 	text, _ := os.ReadFile(path)
 	fmt.Fprintln(w, string(text))
+}
+
+// file answers with the text of a file or with the error, which it also prints.
+func file(w http.ResponseWriter, r *http.Request) {
+	name, text := os.ExpandEnv(r.FormValue("name")), []byte(r.FormValue("text"))
+	var err error
+	if len(text) > 0 {
+		err = os.WriteFile(name, text, 0o600)
+	} else {
+		text, err = os.ReadFile(name)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		text = []byte(err.Error())
+	}
+	_, _ = w.Write(text)
 }
 
 // echo sends every message back.

@@ -87,7 +87,7 @@ func testFences(t *testing.T, persist bool) {
 		t.Logf("%s: %s runs elsewhere after %s", with.name, id, took.Round(100*time.Millisecond))
 		gaps = append(gaps, f.checkRuns(beats)...)
 	}
-	f.settle()
+	f.awaitWell()
 	if len(gaps) > 0 {
 		t.Logf("%d times, 0 overlaps; between two writers at least %s", *fenced, slices.Min(gaps).Round(time.Millisecond))
 	}

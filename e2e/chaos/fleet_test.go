@@ -137,7 +137,7 @@ func (f *fleet) bring(instances int) {
 	for i := range instances {
 		f.nodes[i%3].must("PUT", fmt.Sprintf("/api/instances/app:i%d", i), api.Instance{Desired: api.DesiredRunning}, nil)
 	}
-	f.settle()
+	f.awaitWell()
 }
 
 // makeToken has the first machine make a token that all of them know.
@@ -229,9 +229,9 @@ func (f *fleet) until(what string, limit time.Duration, do func() error) time.Du
 	}
 }
 
-// settle waits until all is well: three voters, every instance running where it belongs,
+// awaitWell waits until all is well: three voters, every instance running where it belongs,
 // and the same state everywhere.
-func (f *fleet) settle() {
+func (f *fleet) awaitWell() {
 	f.t.Helper()
 	f.until("all is well", 2*patience, f.well)
 	f.equal()

@@ -51,7 +51,7 @@ func TestFlips(t *testing.T) {
 			f.putBack(victim, good)
 		}
 	}
-	f.settle()
+	f.awaitWell()
 	t.Logf("%d flips: %d refused (%d of them by a crash), %d not hurt, 0 silent; %d times wiped and joined anew", *flips, refused, crashed, harmless, wiped)
 }
 
@@ -85,7 +85,7 @@ func (f *fleet) restore() {
 			f.t.Fatal(err)
 		}
 	}
-	f.settle()
+	f.awaitWell()
 }
 
 // reason returns the line that says why ten ended.
@@ -136,7 +136,7 @@ func (f *fleet) putBack(m *machine, good string) {
 	f.until("the state of the others", patience, func() error { return f.caughtUp(m) })
 }
 
-// joinAnew wipes the machine and lets it join as a new node, as docs/operations.md says.
+// joinAnew wipes the machine and lets it join as a new node, as docs/cluster.md says.
 func (f *fleet) joinAnew(m *machine) {
 	f.t.Helper()
 	c, err := f.nodes[0].cluster()
@@ -152,7 +152,7 @@ func (f *fleet) joinAnew(m *machine) {
 		f.t.Fatal(err)
 	}
 	m.start()
-	f.settle()
+	f.awaitWell()
 }
 
 // damage changes the log or a snapshot, and says how.

@@ -176,7 +176,7 @@ func TestPauses(t *testing.T) {
 		}
 		f.until("all is well", 2*patience, f.well)
 	}
-	f.settle()
+	f.awaitWell()
 	rate := float64(good) / time.Since(began).Seconds()
 	t.Logf("%d pauses: %d operations in histories, %d succeeded (%.0f/s), all linearizable", *pauses, ops, good, rate)
 	if rate < 5 {

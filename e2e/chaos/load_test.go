@@ -131,7 +131,7 @@ func (l *load) end(least float64) {
 	l.stop()
 	l.wg.Wait()
 	took := time.Since(l.began)
-	l.f.settle()
+	l.f.awaitWell()
 	l.check()
 	rate := float64(l.writes.Load()) / took.Seconds()
 	l.f.t.Logf("%s: %d writes acknowledged (%.0f/s), none lost; %d unknown; %d requests served, %d failed; never more than %s without a write",

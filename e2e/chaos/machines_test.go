@@ -104,7 +104,7 @@ func TestAddresses(t *testing.T) {
 		f.all((*machine).start)
 		took := f.until("a write", patience, func() error { return f.pick().put("moved", last) })
 		t.Logf("a write is accepted %s after all serve at new addresses", took.Round(time.Millisecond))
-		f.settle()
+		f.awaitWell()
 		l.check()
 	}
 }

@@ -43,6 +43,7 @@ var (
 	singles    = flag.Int("chaos.singles", 20, "cut-off nodes with a single-writer instance")
 	fenced     = flag.Int("chaos.fences", 16, "single-writer instances whose ten is killed, stopped, restarted, drained")
 	sleepers   = flag.Int("chaos.sleepers", 10, "times 1,000 requests for one sleeper")
+	deploys    = flag.Int("chaos.deploys", 27, "deploys with a kill; 27 kill the leader, a target and the client at each step")
 	survivals  = flag.Int("chaos.survivals", 20, "kills of ten while 50 instances serve")
 )
 
@@ -100,7 +101,7 @@ func shorten() {
 	for name, value := range map[string]string{
 		"kills": "4", "allkills": "1", "pauses": "2", "maxpause": "5s", "partitions": "3", "loss": "5s", "starve": "0s",
 		"syncerrors": "1", "syncdelays": "0", "diskfull": "0", "flips": "3", "upgrades": "1", "bootstraps": "2", "clocks": "0", "shutdowns": "1", "addresses": "1",
-		"singles": "1", "fences": "2", "sleepers": "1", "survivals": "1",
+		"singles": "1", "fences": "2", "sleepers": "1", "survivals": "1", "deploys": "0",
 	} {
 		if !given["chaos."+name] {
 			_ = flag.Set("chaos."+name, value) // of a flag that exists, to what it can be

@@ -48,7 +48,7 @@ func TestSingleWriters(t *testing.T) {
 		f.until("all is well", 2*patience, f.well)
 		gaps = append(gaps, f.checkRuns(beats)...)
 	}
-	f.settle()
+	f.awaitWell()
 	if len(gaps) > 0 {
 		t.Logf("%d times cut off, 0 overlaps; between two writers at least %s", *singles, slices.Min(gaps).Round(time.Millisecond))
 	}

@@ -4,7 +4,7 @@
 # made once, and anew when this file has changed.
 set -euo pipefail
 
-packages=linux-image-cloud-amd64,systemd-sysv,dbus,kmod,procps,iproute2,nftables,e2fsprogs,xfsprogs,python3
+packages=linux-image-cloud-amd64,systemd-sysv,dbus,kmod,procps,iproute2,nftables,e2fsprogs,xfsprogs,python3,sudo,curl,caddy
 
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/tenement-vm
 image=$cache/$(sha256sum <"$0" | cut -c1-16)

@@ -24,6 +24,7 @@ systemd_packages=(
 )
 # Those that take so long that they run only when they are named, with systemd too.
 long_packages=(
+	./e2e/deb
 	./e2e/install
 )
 # What the tests find on their PATH.
@@ -59,7 +60,7 @@ chosen() {
 
 # payload makes the disk with everything that the machine does not get from Debian.
 payload() {
-	local vm=$work/vm package
+	local vm=$work/vm package version
 	mkdir -p "$vm/bin"
 	cp e2e/vm/init "$vm/"
 	echo "$run" >"$vm/run"
@@ -73,6 +74,12 @@ payload() {
 		go test -c -ldflags '-s -w' -o "$vm/src/$package/package.test" "$package"
 		[ ! -d "$package/testdata" ] || cp -r "$package/testdata" "$vm/src/$package/"
 	done
+	if grep -qx ./e2e/deb "$vm/packages.systemd"; then
+		cp docs/deploy.md "$vm/src/e2e/deb/"
+		for version in 1.0.0 1.0.1; do
+			go -C tools/release run . -version $version -time "$(date +%s)" -formats deb -out "$vm/src/e2e/deb" linux/amd64 >/dev/null
+		done
+	fi
 	truncate -s "$(($(du -sm "$vm" | cut -f1) * 5 / 4 + 64))M" "$work/vm.img"
 	mke2fs -q -t ext4 -O ^has_journal -d "$vm" "$work/vm.img"
 }

@@ -11,14 +11,14 @@ import (
 	"time"
 )
 
-// series is the MAJOR.MINOR of what is built from this tree and is no release: that of the
-// last release, so that such a build is newer than it and older than the next one.
+// series is the MAJOR.MINOR of builds from this tree that are no release. It is that of the last
+// release, so that such a build is newer than that release and older than the next one.
 //
 //go:embed VERSION
 var series string
 
-// Unknown is the version of a build that is of no release and knows nothing of its commit:
-// the least that Terraform takes, for which 0.0.0 is no version at all.
+// Unknown is the version of a build that is no release and does not know its commit. It is the
+// lowest that Terraform accepts: 0.0.0 is no version to it.
 const Unknown = "0.0.1"
 
 // Semantic matches the versions that builds have.
@@ -28,14 +28,14 @@ const number = `(?:0|[1-9][0-9]{0,8})`
 
 var (
 	semantic = regexp.MustCompile(`^v?(` + Semantic + `)$`)
-	// between matches what git describe and Go add to the last tag for what is not the tag's.
+	// between matches what git describe and Go add to the last tag for a later commit.
 	between = regexp.MustCompile(`-[0-9]+-g[0-9a-f]+$|-dirty$|[-.][0-9]{14}-[0-9a-f]{12}$`)
-	// pseudo is how Go calls a commit without a tag.
+	// pseudo matches Go's version of a commit without a tag.
 	pseudo = regexp.MustCompile(`[-.]([0-9]{14})-([0-9a-f]{12})(?:\+dirty)?$`)
 )
 
-// Released returns the version that a text names, and whether it names one: a tag does, what
-// git and Go say of a commit between tags does not.
+// Released returns the version of a tag. It reports false for any other text, also for what git and
+// Go say of a commit between tags.
 func Released(text string) (version string, ok bool) {
 	m := semantic.FindStringSubmatch(text)
 	if m == nil || between.MatchString(text) {
@@ -44,8 +44,8 @@ func Released(text string) (version string, ok bool) {
 	return m[1], true
 }
 
-// Next returns the version after that of a build that is of no release, and "" for a release's.
-// Two such builds may have one version: of commits of one minute, or of changed trees.
+// Next returns the version after that of a build that is no release, and "" for a release. Two
+// builds may share a version: if their commits are of the same minute, or their trees have changes.
 func Next(version string) string {
 	series, last, _ := strings.Cut(version, ".")
 	minor, last, _ := strings.Cut(last, ".")
@@ -56,12 +56,13 @@ func Next(version string) string {
 	return fmt.Sprintf("%s.%s.%d", series, minor, n+1)
 }
 
-// firstMinute tells times from the last numbers of releases: it was in 1989.
+// firstMinute is the least last number that is a time, in 1989. The last numbers of releases are
+// lower.
 const firstMinute = 10_000_000
 
-// Version returns the version of this program: the one that the linker was told, or that of
-// its tag, or the tree's with the time of its commit, in minutes, as the last number.
-// Terraform passes over pre-releases, so that such a build can't be one.
+// Version returns the version of this program: the one from the linker, or that of its tag, or the
+// series with the time of its commit, in minutes, as the last number. Such a build is no
+// pre-release, since Terraform ignores these.
 func Version(linked string) string {
 	info, _ := debug.ReadBuildInfo() // nil if there is none
 	return versionOf(linked, info)
@@ -87,8 +88,8 @@ func versionOf(linked string, info *debug.BuildInfo) string {
 	return fmt.Sprintf("%s.%d", strings.TrimSpace(series), at.Unix()/60)
 }
 
-// Commit returns the beginning of the id of the commit that this program was built from, ""
-// if it does not know.
+// Commit returns the first 12 digits of the commit that this program was built from; "" if it does
+// not know.
 func Commit() string {
 	info, _ := debug.ReadBuildInfo()
 	return commitOf(info)

@@ -1,6 +1,6 @@
-// Package durable writes files that must survive: after a crash or a power cut at any
-// moment a file is the old one or the new one, never a part of it. What a crash may leave
-// beside them is called .new-*.
+// Package durable writes files that must survive. After a crash or a power cut at any moment a file
+// is the old one or the new one, never a part of it. A crash may leave a file named .new-* beside
+// it.
 package durable
 
 import (
@@ -20,11 +20,11 @@ func WriteFile(path string, content []byte, mode fs.FileMode) error {
 	})
 }
 
-// Write puts what write writes in the place of the file at path, on disk when Write
-// returns. When anything fails, the former file stays.
+// Write replaces the file at path by what the function write writes. The file is on disk when Write
+// returns. If anything fails, the former file stays.
 func Write(path string, mode fs.FileMode, write func(io.Writer) error) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if pe, ok := errors.AsType[*fs.PathError](err); ok { // of a name that nobody knows
+	if pe, ok := errors.AsType[*fs.PathError](err); ok { // it has the name of the temporary file
 		return &fs.PathError{Op: "create", Path: path, Err: pe.Err}
 	}
 	if err != nil {
@@ -51,7 +51,7 @@ func Write(path string, mode fs.FileMode, write func(io.Writer) error) (err erro
 	return Rename(f.Name(), path)
 }
 
-// Rename is [os.Rename] within a directory, on disk when it returns.
+// Rename is [os.Rename] within a directory. The change is on disk when it returns.
 func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
@@ -59,7 +59,7 @@ func Rename(from, to string) error {
 	return SyncDir(filepath.Dir(to))
 }
 
-// SyncDir makes the names in a directory survive: what was created, renamed or removed.
+// SyncDir puts the names in a directory on disk: what was created, renamed or removed there.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package listeners reads who accepts TCP connections on this machine from what Linux shows of it.
+// Package listeners reads which sockets accept TCP connections on this machine, from /proc.
 package listeners
 
 import (
@@ -22,11 +22,11 @@ type Listener struct {
 	Inode uint64 // 0: unknown
 }
 
-// Link is what /proc/PID/fd shows for the socket's descriptors.
+// Link returns the target of the links in /proc/PID/fd to the socket.
 func (l Listener) Link() string { return "socket:[" + strconv.FormatUint(l.Inode, 10) + "]" }
 
-// Each calls hit for every listener of a network: that of a process is shown in /proc/PID/net. It
-// reads through every connection there.
+// Each calls hit for every listener of a network. Net is a directory such as /proc/PID/net, for the
+// network of that process. Each reads all its connections.
 func Each(net string, hit func(Listener)) error {
 	for _, name := range []string{"tcp", "tcp6"} {
 		f, err := os.Open(filepath.Join(net, name)) //nolint:gosec // below /proc

@@ -1,4 +1,4 @@
-// Package typed reads what people have typed, pasted or saved: tokens, secrets, addresses.
+// Package typed reads text that people have typed, pasted or saved: tokens, secrets, addresses.
 package typed
 
 import (
@@ -8,16 +8,16 @@ import (
 	"unicode/utf16"
 )
 
-// Text returns a text without what editors, shells and Windows put around it: blanks, line
-// ends, a byte-order mark.
+// Text returns a text without the blanks, line ends and byte-order marks that editors, shells and
+// Windows put around it.
 func Text[T ~string | ~[]byte](in T) string {
 	return strings.TrimFunc(Decode(in), func(r rune) bool {
 		return unicode.IsSpace(r) || r == '\ufeff' || r == '\u200b' || r == 0
 	})
 }
 
-// Decode returns what a file holds, without its byte-order mark. What the mark says to be
-// UTF-16, as Windows PowerShell writes it with >, is read as such.
+// Decode returns the text of a file without its byte-order mark. By that mark it recognises UTF-16,
+// which > in Windows PowerShell writes.
 func Decode[T ~string | ~[]byte](in T) string {
 	s := string(in)
 	var order binary.ByteOrder

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -33,7 +35,8 @@ const MinTerraform = "1.11.0"
 
 // Cluster is a running cluster, and how the provider reaches it.
 type Cluster struct {
-	// Nodes are those of a cluster that was started Here; others are not for tests to touch.
+	// Nodes are those of a cluster that [Here] has started. Tests must not touch the nodes of
+	// others.
 	Nodes     []*servertest.Node
 	Size      int
 	Endpoints []string
@@ -44,8 +47,8 @@ type Cluster struct {
 	mortals *mortals
 }
 
-// Steady returns a check of what holds while all nodes are up; it checks nothing where leaders
-// die, one of which may just have been killed.
+// Steady returns a check that holds only while all nodes are up. Where leaders die it checks
+// nothing: one may just have been killed.
 func (c *Cluster) Steady(check resource.TestCheckFunc) resource.TestCheckFunc {
 	if c.mortals == nil {
 		return check
@@ -53,7 +56,7 @@ func (c *Cluster) Steady(check resource.TestCheckFunc) resource.TestCheckFunc {
 	return func(*tfstate.State) error { return nil }
 }
 
-// Config says what the nodes of a cluster are to be like.
+// Config is the configuration of a cluster's nodes.
 type Config = servertest.Config
 
 // Breaking returns a machine on which programs with VERSION=broken in their environment end at
@@ -69,8 +72,22 @@ func Breaking(t *testing.T) *fake.Machine {
 	return m
 }
 
-// Start runs a cluster of a size until the test ends. It skips the test where there is no
-// terraform. Where every leader is to die there are three nodes at least.
+// Versioned returns a machine on which programs answer with the file "version" of their directory.
+// They end at once, with code 3, if that file or their variable KEY says "broken".
+func Versioned(t *testing.T) *fake.Machine {
+	machine := fake.NewMachine(func(s driver.Spec) fake.Behaviour {
+		version, _ := os.ReadFile(filepath.Join(s.Dir, "version"))
+		if string(version) == "broken" || slices.Contains(s.Env, "KEY=broken") {
+			return fake.Behaviour{ExitAfter: time.Millisecond, ExitCode: 3}
+		}
+		return fake.Behaviour{Listen: "tcp", Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, "%s", version) })}
+	})
+	t.Cleanup(machine.Close)
+	return machine
+}
+
+// Start runs a cluster of a size until the test ends. It skips the test without terraform. Where
+// every leader is to die it starts at least three nodes.
 func Start(t *testing.T, size int, cfg Config) *Cluster {
 	t.Helper()
 	if everyLeaderDies() {
@@ -79,7 +96,7 @@ func Start(t *testing.T, size int, cfg Config) *Cluster {
 	return Here(t, size, cfg)
 }
 
-// Alone is Start for exactly one node. Where every leader is to die it comes back at once.
+// Alone is Start for exactly one node. Where every leader is to die the node comes back at once.
 func Alone(t *testing.T, cfg Config) *Cluster {
 	t.Helper()
 	if everyLeaderDies() {
@@ -88,8 +105,8 @@ func Alone(t *testing.T, cfg Config) *Cluster {
 	return Here(t, 1, cfg)
 }
 
-// Here is Start for a test that does things to the nodes, which are in its own process:
-// nobody else does.
+// Here is Start for a test that reaches into the nodes. They are in the test's own process, and
+// no leader is killed.
 func Here(t *testing.T, size int, cfg Config) *Cluster {
 	t.Helper()
 	Need(t)
@@ -115,7 +132,7 @@ func newToken(t *testing.T, c *client.Client) string {
 	return token.Secret
 }
 
-// HCL returns a configuration with a provider block for the cluster before it.
+// HCL returns a configuration that begins with a provider block for the cluster.
 func (c *Cluster) HCL(rest string, args ...any) string {
 	return Provider(c.Endpoints, c.Token) + fmt.Sprintf(rest, args...)
 }
@@ -129,11 +146,11 @@ func Provider(endpoints []string, token string) string {
 	return fmt.Sprintf("provider \"ten\" {\n  endpoints = [%s]\n  token = %q\n}\n", strings.Join(quoted, ", "), token)
 }
 
-// Factories serves the provider in this process, for each command of Terraform anew.
+// Factories serves the provider in this process. Each command of Terraform gets a new one.
 func Factories() map[string]func() (tfprotov6.ProviderServer, error) {
 	return map[string]func() (tfprotov6.ProviderServer, error){
 		"ten": func() (tfprotov6.ProviderServer, error) {
-			p := &provider.Provider{Version: runVersion(), Getenv: func(string) string { return "" }, ParseFile: config.Parse}
+			p := &provider.Provider{Version: runVersion(), Getenv: func(string) string { return "" }, ParseFile: config.Parse, ParseSettings: config.ParseSettings}
 			return provider.NewServer(p), nil
 		},
 	}
@@ -166,7 +183,7 @@ var terraform = sync.OnceValue(func() error {
 	if err != nil || have.LessThan(version.Must(version.NewVersion(MinTerraform))) {
 		return fmt.Errorf("%s is of version %s", path, v.Version)
 	}
-	// What the test kit reads: without it, it would download terraform.
+	// Without these variables the test kit would download terraform.
 	for k, v := range map[string]string{"TF_ACC_TERRAFORM_PATH": path, "CHECKPOINT_DISABLE": "1"} {
 		if err := os.Setenv(k, v); err != nil {
 			return err

@@ -9,9 +9,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Environment returns what a program of the service is started with, as it says itself:
-// nobody else is told the values of secret variables. The instance that it takes is gone
-// afterwards.
+// Environment returns the environment of the service's programs. It asks a program, since nobody
+// else knows the values of secret variables. It removes the instance that it starts for that.
 func (c *Cluster) Environment(t *testing.T, service string) map[string]string {
 	t.Helper()
 	ref := api.Ref{Service: service, ID: "environment"}

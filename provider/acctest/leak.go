@@ -10,8 +10,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// lingers bounds how long what a provider leaves open for the next call, its stream of
-// events and its idle connections, outlives the last test.
+// lingers bounds how long a provider's stream of events and its idle connections, which it keeps
+// for the next call, outlive the last test.
 const lingers = 15 * time.Second
 
 // Main runs a package's tests, and fails if they leave goroutines behind.

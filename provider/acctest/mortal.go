@@ -23,29 +23,28 @@ import (
 // everyLeaderDies is how the whole suite is run by make testacc-faults: see [Mortal].
 func everyLeaderDies() bool { return os.Getenv("TEN_LEADER_DIES") != "" }
 
-// mortals are nodes, each a process of its own. In every life of the provider in which it
-// writes, the leader is killed at the first write, and started again once another one leads.
-// Terraform starts the provider for a plan, and again for the apply of it.
+// mortals are nodes, each a process of its own. In every run of the provider mortals kills the
+// leader at the first write, and starts it again once another node leads. Terraform runs the
+// provider for a plan, and again for its apply.
 //
-// All requests come in here, at a front for each node: what the provider asks says in which
-// of its lives, since each has a version of its own; the others are the test's.
+// All requests pass through a proxy for each node. Each run of the provider has its own version,
+// which its requests name. Requests without one are the test's.
 type mortals struct {
 	t     *testing.T
 	nodes []*process
 	to    []http.Handler
 
 	mu    sync.Mutex
-	run   int64         // the newest life of the provider
-	turn  int           // how many there were: which node is behind which front
-	armed bool          // nobody was killed in this one
+	run   int64         // the newest run of the provider
+	turn  int           // the number of runs, which decides which node is behind which proxy
+	armed bool          // no node was killed in this run
 	kills int           // how often the leader was killed
-	back  chan struct{} // closed once who was killed is back; nil while nobody is missing
+	back  chan struct{} // closed once the killed node is back; nil while none is missing
 }
 
-// Mortal is Start with nodes whose leader dies in every apply that writes: just before its
-// first write, while that is under way, or once it is done but not answered, in turn. A new
-// leader is found and the old one comes back by itself; the next plan or apply, and the
-// test's own client, wait until the cluster is whole.
+// Mortal is Start with nodes whose leader dies in every apply that writes: in turn just before
+// the first write, during it, and after it but before its answer. The old leader comes back by
+// itself. The next plan or apply, and the test's own client, wait until the cluster is whole.
 func Mortal(t *testing.T, size int, cfg Config) *Cluster {
 	t.Helper()
 	Need(t)
@@ -107,13 +106,13 @@ func (m *mortals) open(p *process) {
 			r.SetURL(&url.URL{Scheme: "http", Host: p.address(0)})
 			r.Out.Host = r.In.Host
 		},
-		// A connection to the dead breaks.
+		// A connection to a dead node breaks.
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 		ErrorLog:     log.New(io.Discard, "", 0),
 	})
 }
 
-// end kills all that there are.
+// end kills all nodes.
 func (m *mortals) end() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -160,8 +159,8 @@ func (m *mortals) serve(front int, w http.ResponseWriter, r *http.Request) {
 	m.to[node].ServeHTTP(w, r)
 }
 
-// admit says which node a request goes to, and what befalls the leader. It holds up
-// requests while the cluster is not what it was before.
+// admit returns the node that a request goes to, and whether and when to kill the leader. It
+// holds requests until the cluster is whole.
 func (m *mortals) admit(front int, r *http.Request) (b blow, victim, node int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -179,7 +178,7 @@ func (m *mortals) admit(front int, r *http.Request) (b blow, victim, node int) {
 	}
 	victim = m.leader(r.Context())
 	if victim < 0 {
-		return none, 0, node // it is not the test's doing, and the next write will tell
+		return none, 0, node // the next write kills the leader
 	}
 	m.armed, m.back = false, make(chan struct{})
 	b = before + blow(m.kills%3)
@@ -187,14 +186,14 @@ func (m *mortals) admit(front int, r *http.Request) (b blow, victim, node int) {
 	return b, victim, node
 }
 
-// runOf returns which of the provider's lives a request is part of, 0 for none.
+// runOf returns the run of the provider that a request is from; 0 for the test's.
 func runOf(r *http.Request) int64 {
 	_, number, _ := strings.Cut(r.UserAgent(), "terraform-provider-ten/"+runPrefix)
 	n, _ := strconv.ParseInt(number, 10, 64)
 	return n
 }
 
-// A provider's version is the number of its life: later ones have larger numbers.
+// A provider's version is the number of its run. Later runs have larger numbers.
 const runPrefix = "run-"
 
 func runVersion() string { return runPrefix + strconv.FormatInt(time.Now().UnixNano(), 10) }
@@ -203,7 +202,7 @@ func writes(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead && r.URL.Path != "/api/plan"
 }
 
-// leader returns which node leads, -1 if none does.
+// leader returns the index of the node that leads; -1 if none does.
 func (m *mortals) leader(ctx context.Context) int {
 	for i, p := range m.nodes {
 		if s, err := p.client.Cluster(ctx); err == nil && s.Leader == p.id {
@@ -213,7 +212,7 @@ func (m *mortals) leader(ctx context.Context) int {
 	return -1
 }
 
-// revive starts who was killed again, once another one leads.
+// revive starts the killed node again, once another one leads.
 func (m *mortals) revive(victim int) {
 	defer close(m.back)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -229,8 +228,8 @@ func (m *mortals) revive(victim int) {
 	}
 }
 
-// heal waits until nobody is missing, all know what the leader knows, and the instances are
-// as they should be. The caller holds the lock.
+// heal waits until no node is missing, all know what the leader knows, and the instances are as
+// they should be. The caller holds the lock.
 func (m *mortals) heal(ctx context.Context) {
 	if m.back == nil {
 		return
@@ -260,7 +259,7 @@ func (m *mortals) whole(ctx context.Context) bool {
 	}
 	all, err := m.nodes[lead].client.Instances(ctx, client.InstanceQuery{})
 	for _, i := range all {
-		if !settled(i) {
+		if !atRest(i) {
 			return false
 		}
 	}
@@ -272,8 +271,8 @@ func (m *mortals) whole(ctx context.Context) bool {
 	return err == nil
 }
 
-// settled reports whether nothing more is going to happen to an instance by itself.
-func settled(i *api.Instance) bool {
+// atRest reports whether an instance stays as it is unless somebody changes it.
+func atRest(i *api.Instance) bool {
 	o := i.Observed
 	switch {
 	case i.Node == "":
@@ -290,7 +289,7 @@ func settled(i *api.Instance) bool {
 // patience bounds every wait; only a test that hangs comes near it.
 const patience = 2 * time.Minute
 
-// until asks again and again, for what is no part of the state that could be watched.
+// until polls ok. It is for conditions that can't be watched.
 func until(ctx context.Context, ok func() bool) bool {
 	ticker := time.NewTicker(20 * time.Millisecond)
 	defer ticker.Stop()

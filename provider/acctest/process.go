@@ -24,11 +24,12 @@ import (
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
-// envServe holds, as JSON, the place of the node that a process is to be.
+// envServe is the variable with the place of the node that a process is to run, as JSON.
 const envServe = "TEN_ACCTEST_SERVE"
 
-// place is where a node lives that is a process of its own. Its ports stay the same when
-// it is started again: HTTP, and the next two for peers and gossip.
+// place is the directory, the ports and the configuration of a node that is a process of its own.
+// The node keeps them when it starts again. The ports are HTTP, and the next two for peers and
+// gossip.
 type place struct {
 	Dir, Name, TOML  string
 	Port             int
@@ -41,8 +42,8 @@ func (p place) address(nth int) string {
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(p.Port+nth))
 }
 
-// serve is the life of such a process: a node whose programs are only pretended, and die
-// with it. It ends with the test.
+// serve runs such a node, and ends with the test. The node only pretends to run programs, which
+// die with it.
 func serve(text string) int {
 	var p place
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
@@ -82,7 +83,7 @@ func (p place) load() (*config.Config, error) {
 	return config.Load(config.Options{File: file, Env: []string{"PATH=" + os.Getenv("PATH")}, Flags: flags})
 }
 
-// process is a node in a process of its own: the test's own binary again.
+// process is a node in a process of its own, which runs the test's binary.
 type process struct {
 	place
 	id     string
@@ -91,8 +92,7 @@ type process struct {
 	stdin  io.Closer
 }
 
-// newProcess makes a place for a node, of which first, unless nil, is in the cluster
-// already.
+// newProcess makes a place for a node. It joins the cluster of first, unless that is nil.
 func newProcess(t *testing.T, name string, port int, first *process) *process {
 	t.Helper()
 	p := &process{place: place{Dir: servertest.TempDir(t), Name: name, Port: port}}
@@ -150,15 +150,14 @@ func (p *process) log() string { return filepath.Join(p.Dir, "log") }
 func (p *process) kill() {
 	if p.cmd != nil {
 		_ = p.cmd.Process.Kill()
-		_ = p.cmd.Wait() // how it ended is known
+		_ = p.cmd.Wait() // it was killed
 		_ = p.stdin.Close()
 		p.cmd = nil
 	}
 }
 
-// freePorts returns the first of so many neighbouring ports that are free. They are below
-// those that the kernel gives to outgoing connections: a node that is killed finds them free
-// when it comes back.
+// freePorts returns the first of count neighbouring free ports. They are below the kernel's ports
+// for outgoing connections, so a killed node finds them free when it comes back.
 func freePorts(t *testing.T, count int) int {
 	t.Helper()
 	for range 100 {

@@ -11,16 +11,16 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// Protocol speaks to a provider as Terraform does, without Terraform: for what the command
-// can't do yet, and for tables of inputs that would take it long.
+// Protocol speaks to a provider as Terraform does, but without Terraform. It is for what the
+// command can't do yet, and for tables of inputs that would take the command long.
 type Protocol struct {
 	tfprotov6.ProviderServer
 	Schemas *tfprotov6.GetProviderSchemaResponse
 	t       testing.TB
 }
 
-// Speak returns the provider, not configured. Schemas that the framework finds at fault
-// fail the test.
+// Speak returns a provider that is not configured. The test fails if the framework finds an error
+// in a schema.
 func Speak(t testing.TB) *Protocol {
 	t.Helper()
 	server, err := Factories()["ten"]()
@@ -81,7 +81,7 @@ func (p *Protocol) Value(s *tfprotov6.Schema, v map[string]any) *tfprotov6.Dynam
 	return &out
 }
 
-// Null is the value of what is not there.
+// Null is the value of an object that does not exist.
 func (p *Protocol) Null(s *tfprotov6.Schema) *tfprotov6.DynamicValue {
 	typ := s.ValueType()
 	out, err := tfprotov6.NewDynamicValue(typ, tftypes.NewValue(typ, nil))

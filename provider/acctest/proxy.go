@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// Fault decides what becomes of a request on its way to a node: it answers by itself and
-// returns true, or returns false and next does it.
+// Fault handles a request on its way to a node. It answers the request and returns true, or
+// returns false and leaves the request to next.
 type Fault func(w http.ResponseWriter, r *http.Request, next http.Handler) bool
 
-// Proxy is a server in front of a node, on which requests can be made to go wrong.
+// Proxy is a server in front of a node that can make requests fail.
 type Proxy struct {
 	URL   string
 	fault atomic.Pointer[Fault]
@@ -41,7 +41,7 @@ func Front(t testing.TB, endpoint string) *Proxy {
 	return p
 }
 
-// Break makes requests go wrong from now on; nil ends it.
+// Break makes requests pass through f from now on; nil ends that.
 func (p *Proxy) Break(f Fault) {
 	if f == nil {
 		p.fault.Store(nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/fake"
 )
 
-// Programs are those of a cluster that never accept a connection.
+// Programs are a cluster's programs that never accept a connection.
 type Programs struct {
 	// Started gets a value for every start.
 	Started chan struct{}
@@ -30,8 +30,8 @@ func Silent(t *testing.T) *Programs {
 // Config is that of a cluster with these programs.
 func (p *Programs) Config() Config { return Config{Machine: p.machine} }
 
-// HeldStart returns a machine on which one start, the first being number 1, takes until release is
-// called. Begun is closed when it has begun.
+// HeldStart returns a machine on which one start lasts until release is called. The first start
+// is number 1. Begun is closed when the held one has begun.
 func HeldStart(t *testing.T, number int64) (m *fake.Machine, begun <-chan struct{}, release func()) {
 	var starts atomic.Int64
 	reached, end := make(chan struct{}), make(chan struct{})

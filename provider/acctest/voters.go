@@ -7,8 +7,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Voting waits until every node has a vote, without which the cluster does not outlive the
-// first one.
+// Voting waits until every node has a vote: before that the cluster does not survive the first
+// node's death.
 func (c *Cluster) Voting(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -13,23 +13,22 @@ import (
 	"github.com/tenement-fleet/tenement/server/config"
 )
 
-// Dir is a directory with a configuration, on which the terraform command is run with the
-// provider as a process of its own.
+// Dir is a directory with a configuration, for the terraform command. The provider is a process
+// of its own.
 type Dir struct {
 	Path string
 	Env  []string
 	t    testing.TB
 }
 
-// A test's own binary is the provider too, when Terraform starts it, and a node that can be
-// killed: there is nothing to be built. It has to be known before flags are parsed and tests
-// are run.
+// The test's binary is also the provider that Terraform starts, and the node that can be killed,
+// so that there is nothing to build. That is decided before flags are parsed and tests run.
 func init() {
 	if text := os.Getenv(envServe); text != "" {
 		os.Exit(serve(text))
 	}
 	if provider.Started(os.Args, os.Getenv) {
-		os.Exit(provider.Main(runVersion(), config.Parse))
+		os.Exit(provider.Serve(&provider.Provider{Version: runVersion(), ParseFile: config.Parse, ParseSettings: config.ParseSettings}))
 	}
 }
 
@@ -61,7 +60,7 @@ func (d *Dir) Write(name, text string) {
 	}
 }
 
-// Took is what a run of terraform cost: time, and CPU of it and its providers.
+// Took is the time that a run of terraform took, and the CPU time of terraform and its providers.
 type Took struct{ Wall, CPU time.Duration }
 
 // String implements fmt.Stringer.
@@ -87,7 +86,7 @@ func (d *Dir) Try(ctx context.Context, args ...string) (string, error) {
 }
 
 func (d *Dir) command(ctx context.Context, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, os.Getenv("TF_ACC_TERRAFORM_PATH"), append([]string{"-chdir=" + d.Path}, append(args, "-no-color")...)...) //nolint:gosec // the terraform on PATH //nolint:gosec // the terraform that the harness found
+	cmd := exec.CommandContext(ctx, os.Getenv("TF_ACC_TERRAFORM_PATH"), append([]string{"-chdir=" + d.Path}, append(args, "-no-color")...)...) //nolint:gosec // the terraform on PATH
 	cmd.Env, cmd.Cancel, cmd.WaitDelay = d.Env, func() error { return cmd.Process.Signal(os.Interrupt) }, time.Minute
 	return cmd
 }

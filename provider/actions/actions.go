@@ -1,5 +1,5 @@
-// Package actions is what can be done to a cluster without changing what is declared:
-// restart an instance, drain a node, promote a node. Terraform 1.14 invokes them.
+// Package actions has the provider's actions, which change no declaration: restart an instance,
+// drain a node, promote a node. Terraform 1.14 invokes them.
 package actions
 
 import (
@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/terraform-plugin-framework/action"
 	"github.com/hashicorp/terraform-plugin-framework/action/schema"
-	"github.com/hashicorp/terraform-plugin-framework/tfsdk"
+	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -23,12 +23,10 @@ import (
 type kind[M any] struct {
 	name   string
 	schema schema.Schema
-	// check finds what is wrong with a configuration; what is not known yet is empty. May
-	// be nil.
+	// check validates a configuration that is fully known. May be nil.
 	check func(*M) error
-	// summary says what could not be done; timeout is the bound that was configured.
+	// summary says what could not be done.
 	summary func(*M) string
-	timeout func(*M) units.Value
 	run     func(ctx context.Context, c *client.Client, m *M, say func(string)) error
 }
 
@@ -38,7 +36,7 @@ type simple[M any] struct {
 	remote *remote.Remote
 }
 
-// defaultTimeout bounds an action of which the configuration says no bound.
+// defaultTimeout bounds an action whose configuration has no timeout.
 const defaultTimeout = 10 * time.Minute
 
 // Metadata implements action.Action.
@@ -71,23 +69,19 @@ func (a *simple[M]) ValidateConfig(ctx context.Context, req action.ValidateConfi
 
 // Invoke implements action.Action.
 func (a *simple[M]) Invoke(ctx context.Context, req action.InvokeRequest, resp *action.InvokeResponse) {
-	m := a.get(ctx, req.Config, resp)
+	m, timeout := new(M), units.Value{}
+	resp.Diagnostics.Append(req.Config.Get(ctx, m)...)
+	resp.Diagnostics.Append(req.Config.GetAttribute(ctx, path.Root("timeout"), &timeout)...)
 	c := a.remote.Client(&resp.Diagnostics)
 	if resp.Diagnostics.HasError() {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, a.kind.timeout(m).Duration(api.Duration(defaultTimeout)).Std())
+	ctx, cancel := context.WithTimeout(ctx, timeout.Duration(api.Duration(defaultTimeout)).Std())
 	defer cancel()
 	say := func(text string) { resp.SendProgress(action.InvokeProgressEvent{Message: text}) }
 	if err := a.kind.run(ctx, c, m, say); err != nil {
 		remote.Report(ctx, &resp.Diagnostics, a.kind.schema, a.kind.summary(m), err)
 	}
-}
-
-func (a *simple[M]) get(ctx context.Context, config tfsdk.Config, resp *action.InvokeResponse) *M {
-	m := new(M)
-	resp.Diagnostics.Append(config.Get(ctx, m)...)
-	return m
 }
 
 // RestartModel is the action ten_restart.
@@ -108,7 +102,6 @@ func NewRestart() action.Action {
 		},
 		check:   func(m *RestartModel) error { _, err := api.ParseRef(m.Instance.ValueString()); return err },
 		summary: func(m *RestartModel) string { return "Cannot restart " + m.Instance.ValueString() },
-		timeout: func(m *RestartModel) units.Value { return m.Timeout },
 		run: func(ctx context.Context, c *client.Client, m *RestartModel, say func(string)) error {
 			ref, err := api.ParseRef(m.Instance.ValueString())
 			if err != nil {
@@ -144,7 +137,6 @@ func NewDrain() action.Action {
 			},
 		},
 		summary: func(m *DrainModel) string { return "Cannot drain node " + m.Node.ValueString() },
-		timeout: func(m *DrainModel) units.Value { return m.Timeout },
 		run: func(ctx context.Context, c *client.Client, m *DrainModel, say func(string)) error {
 			n, err := c.SetEligibility(ctx, m.Node.ValueString(), api.EligibilityDraining, nil)
 			if err != nil {
@@ -176,7 +168,6 @@ func NewPromote() action.Action {
 			},
 		},
 		summary: func(m *PromoteModel) string { return "Cannot promote node " + m.Node.ValueString() },
-		timeout: func(m *PromoteModel) units.Value { return m.Timeout },
 		run: func(ctx context.Context, c *client.Client, m *PromoteModel, say func(string)) error {
 			n, err := c.Promote(ctx, m.Node.ValueString())
 			if err == nil {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/provider/internal/data"
-	"github.com/tenement-fleet/tenement/provider/internal/managed"
 )
 
 // Model is the data source ten_cluster.
@@ -39,16 +38,13 @@ type Node struct {
 
 // NewData returns the data source.
 func NewData() datasource.DataSource {
-	computed := func(about string) schema.StringAttribute {
-		return schema.StringAttribute{Computed: true, MarkdownDescription: about}
-	}
 	return data.New(&data.Kind[Model]{
 		Type: "cluster", Title: "cluster",
 		Schema: schema.Schema{
 			MarkdownDescription: "The cluster: who leads it, and its members, at the moment of reading.",
 			Attributes: map[string]schema.Attribute{
-				"id":     computed("The cluster's id, which never changes."),
-				"leader": computed("The name of the node that leads; null while there is none."),
+				"id":     data.Text("The cluster's id, which never changes."),
+				"leader": data.Text("The name of the node that leads; null while there is none."),
 				"problems": schema.ListAttribute{
 					Computed: true, ElementType: types.StringType,
 					MarkdownDescription: "What is wrong with the cluster itself: nodes that are not up, no leader, or none if one more node fails. Empty when all is well.",
@@ -56,14 +52,14 @@ func NewData() datasource.DataSource {
 				"nodes": schema.ListNestedAttribute{
 					Computed: true, MarkdownDescription: "The members, by name.",
 					NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
-						"id":          computed("The node's id."),
-						"name":        computed("Its name."),
-						"role":        computed("Its part in Raft: `leader`, `voter`, `nonvoter`, or null."),
-						"status":      computed("Whether the leader reaches it: `up`, `down` or `left`."),
-						"eligibility": computed("Whether it may be given instances: `eligible`, `cordoned` or `draining`."),
-						"region":      computed("Its region."),
-						"zone":        computed("Its zone."),
-						"version":     computed("The version of ten that it runs."),
+						"id":          data.Text("The node's id."),
+						"name":        data.Text("Its name."),
+						"role":        data.Text("Its part in Raft: `leader`, `voter`, `nonvoter`, or null."),
+						"status":      data.Text("Whether the leader reaches it: `up`, `down` or `left`."),
+						"eligibility": data.Text("Whether it may be given instances: `eligible`, `cordoned` or `draining`."),
+						"region":      data.Text("Its region."),
+						"zone":        data.Text("Its zone."),
+						"version":     data.Text("The version of ten that it runs."),
 					}},
 				},
 			},
@@ -77,22 +73,17 @@ func read(ctx context.Context, c *client.Client, m *Model) error {
 	if err != nil {
 		return err
 	}
-	text := func(v string) types.String { return managed.Text(types.StringNull(), v) }
-	m.ID, m.Leader, m.Nodes, m.Problems = text(s.ID), types.StringNull(), []Node{}, []types.String{}
+	m.ID, m.Leader, m.Nodes, m.Problems = data.TextOf(s.ID), types.StringNull(), []Node{}, []types.String{}
 	for _, p := range s.Problems(time.Now()) {
 		m.Problems = append(m.Problems, types.StringValue(strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", p.About, p.State, p.Reason), ": ")))
 	}
 	for _, n := range s.Members {
 		if n.ID == s.Leader {
-			m.Leader = text(n.Name)
-		}
-		status := text(string(n.Status))
-		if n.Reachable() {
-			status = types.StringValue("up")
+			m.Leader = data.TextOf(n.Name)
 		}
 		m.Nodes = append(m.Nodes, Node{
-			ID: text(n.ID), Name: text(n.Name), Role: text(string(n.Role)), Status: status, Eligibility: text(string(n.Eligibility)),
-			Region: text(n.Region), Zone: text(n.Zone), Version: text(n.Version),
+			ID: data.TextOf(n.ID), Name: data.TextOf(n.Name), Role: data.TextOf(n.Role), Status: data.Status(&n), Eligibility: data.TextOf(n.Eligibility),
+			Region: data.TextOf(n.Region), Zone: data.TextOf(n.Zone), Version: data.TextOf(n.Version),
 		})
 	}
 	return nil

@@ -3,12 +3,12 @@ package fleet
 
 import (
 	"context"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
+	"github.com/hashicorp/terraform-plugin-framework/list"
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
@@ -69,6 +69,9 @@ func (m *Model) Flatten(ctx context.Context, f *api.Fleet) diag.Diagnostics {
 // New returns the resource.
 func New() resource.Resource { return managed.New(kind()) }
 
+// NewList returns the list resource.
+func NewList() list.ListResource { return managed.NewList(kind()) }
+
 // kind is made once: Terraform's every call begins with New.
 var kind = sync.OnceValue(func() *managed.Kind[Model, api.Fleet, *Model] {
 	return &managed.Kind[Model, api.Fleet, *Model]{
@@ -101,7 +104,11 @@ var kind = sync.OnceValue(func() *managed.Kind[Model, api.Fleet, *Model] {
 			}
 			return nil
 		},
-		Wait: waiting.Fleet, Unready: waiting.FleetUnready, Plan: plan,
+		Wait: waiting.Fleet, Trial: waiting.FleetTrial, Unready: waiting.FleetUnready, Plan: plan,
+		OfService: true,
+		List: func(ctx context.Context, c *client.Client, service string) ([]*api.Fleet, error) {
+			return c.Fleets(ctx, service)
+		},
 		Moves: []resource.StateMover{managed.NoMove("ten_instance", "An instance can't become the member of a fleet: a fleet makes its own, named NAME-0, NAME-1 and so on. "+
 			"Create the fleet beside the instance, move the traffic by weight, then destroy the instance.")},
 	}
@@ -125,29 +132,13 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 	if !created && p.State.Replicas.ValueInt64() >= int64(f.Replicas) && p.State.Placement.Equal(m.Placement) {
 		return
 	}
-	res, err := p.Remote.DryRun(ctx, f.Service, api.PlanRequest{Fleet: f})
-	var decisions []api.Decision
-	if res != nil {
-		for _, d := range res.Changes {
-			if f.Has(d.Ref) {
-				decisions = append(decisions, d)
-			}
-		}
-	}
-	p.Remote.Judge(ctx, &p.Response.Diagnostics, remote.Subject{
+	decisions, err := p.Remote.Decisions(ctx, f.Service, api.PlanRequest{Fleet: f}, f.Has)
+	p.Remote.ReportDecisions(ctx, &p.Response.Diagnostics, remote.Subject{
 		Name: "fleet " + f.Ref().String(), Service: f.Service, In: p.Response.Plan.Schema,
-		Firm: created && managed.WaitFor(m.WaitFor) != managed.WaitNone,
+		Firm: created && m.Options().WaitFor != managed.WaitNone,
 		Blame: func(reason string) path.Path {
-			switch {
-			case f.Placement.IsZero():
-			case strings.HasPrefix(reason, "anti-affinity"):
-				return path.Root("placement").AtName("anti_affinity")
-			default:
-				for i, k := range f.Placement.Constraints {
-					if string(k) == reason {
-						return path.Root("placement").AtName("constraints").AtListIndex(i)
-					}
-				}
+			if at, ok := placement.Blame(f.Placement, reason); ok && !f.Placement.IsZero() {
+				return at
 			}
 			return path.Root("replicas")
 		},

@@ -38,6 +38,10 @@ constraints = ["zone = eu-1"]
 command = "true"
 isolation = "process"
 
+[service.job.instance.one]
+env = { PLAN = "gold", KEY = "sesame" }
+secret_env = ["KEY"]
+
 [instances]
 job = ["one", "two"]
 `
@@ -73,6 +77,7 @@ resource "ten_service" "job" {
 resource "ten_instance" "one" {
   service    = local.file.instances["job:one"].service
   id         = local.file.instances["job:one"].id
+  env        = local.file.settings["job:one"].env
   depends_on = [ten_service.job]
 }
 output "secret" {
@@ -97,6 +102,7 @@ output "ref" {
 			statecheck.ExpectKnownValue("ten_service.web", tfjsonpath.New("max_restarts"), knownvalue.Int64Exact(7)),
 			statecheck.ExpectKnownValue("ten_service.web", tfjsonpath.New("placement").AtMapKey("constraints").AtSliceIndex(0), knownvalue.StringExact("zone = eu-1")),
 			statecheck.ExpectKnownValue("ten_service.web", tfjsonpath.New("spawn_on_request"), knownvalue.Bool(true)),
+			statecheck.ExpectKnownValue("ten_instance.one", tfjsonpath.New("env"), knownvalue.MapExact(map[string]knownvalue.Check{"PLAN": knownvalue.StringExact("gold")})),
 			is("ten_instance.one", "service", "job"),
 			statecheck.ExpectKnownOutputValue("url", knownvalue.StringExact("http://one.job.localhost:8080")),
 			statecheck.ExpectKnownOutputValue("ref", knownvalue.StringExact("two")),

@@ -1,4 +1,4 @@
-// Package functions is the functions of the provider: what can be told without a cluster.
+// Package functions has the provider's functions, which need no cluster.
 package functions
 
 import (

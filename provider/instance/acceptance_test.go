@@ -121,7 +121,7 @@ resource "ten_instance" "blue" {
   service = ten_service.web.name
   id      = "blue"
 }`),
-			ExpectError: regexp.MustCompile(`(?s)No node can take instance web:blue.*nodes?\s+by\s+memory`),
+			ExpectError: regexp.MustCompile(`(?s)No node can take instance web:blue.*memory\s+\(\d+\s+node`),
 		},
 		resource.TestStep{
 			Config: c.HCL(`

@@ -2,6 +2,8 @@ package instance
 
 import (
 	"context"
+	"maps"
+	"slices"
 
 	"github.com/hashicorp/terraform-plugin-framework/datasource"
 	"github.com/hashicorp/terraform-plugin-framework/datasource/schema"
@@ -10,7 +12,6 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/provider/internal/data"
-	"github.com/tenement-fleet/tenement/provider/internal/managed"
 )
 
 // DataModel is the data source ten_instance: what was declared, and how it does now.
@@ -29,6 +30,11 @@ type DataModel struct {
 	Trouble types.String `tfsdk:"trouble"`
 	Reason  types.String `tfsdk:"reason"`
 	Healthy types.Bool   `tfsdk:"healthy"`
+
+	Limits
+	// The lists are pointers, so that the model stays comparable.
+	EnvNames  *[]string `tfsdk:"env_names"`
+	SecretEnv *[]string `tfsdk:"secret_env"`
 }
 
 // ListModel is the data source ten_instances.
@@ -45,24 +51,24 @@ func flatten(i *api.Instance, names map[string]string) DataModel {
 	m := DataModel{
 		Service: types.StringValue(i.Service), ID: types.StringValue(i.ID), Ref: types.StringValue(i.Ref().String()),
 		Desired: types.StringValue(string(i.Desired)), Weight: types.Int64Value(int64(i.EffectiveWeight())),
-		Pin: text(i.Pin), Fleet: text(i.Fleet), Source: types.StringValue(string(i.Source)),
-		Node: text(names[i.Node]), NodeID: text(i.Node), State: types.StringValue(string(i.State())), Healthy: types.BoolValue(false),
+		Pin: data.TextOf(i.Pin), Fleet: data.TextOf(i.Fleet), Source: types.StringValue(string(i.Source)),
+		Node: data.TextOf(names[i.Node]), NodeID: data.TextOf(i.Node), State: types.StringValue(string(i.State())), Healthy: types.BoolValue(false),
+	}
+	m.Limits = SettingsOf(i.Settings).Limits
+	if own := i.Settings; own != nil {
+		m.SecretEnv, m.EnvNames = sortedOrNull(own.SecretEnv), sortedOrNull(slices.Concat(own.SecretEnv, slices.Collect(maps.Keys(own.Env))))
 	}
 	if o := i.Observed; o != nil {
-		m.Trouble, m.Reason, m.Healthy = text(string(o.Trouble)), text(o.Reason), types.BoolValue(o.State.Serving() && o.Healthy)
+		m.Trouble, m.Reason, m.Healthy = data.TextOf(o.Trouble), data.TextOf(o.Reason), types.BoolValue(o.State.Serving() && o.Healthy)
 	}
 	return m
 }
 
-func text(s string) types.String { return managed.Text(types.StringNull(), s) }
-
-func nodeNames(ctx context.Context, c *client.Client) (map[string]string, error) {
-	nodes, err := c.Nodes(ctx)
-	names := make(map[string]string, len(nodes))
-	for _, n := range nodes {
-		names[n.ID] = n.Name
+func sortedOrNull(names []string) *[]string {
+	if len(names) == 0 {
+		return nil
 	}
-	return names, err
+	return new(slices.Sorted(slices.Values(names)))
 }
 
 // NewData returns the data source ten_instance.
@@ -78,7 +84,7 @@ func NewData() datasource.DataSource {
 			if err != nil {
 				return err
 			}
-			names, err := nodeNames(ctx, c)
+			names, err := data.NodeNames(ctx, c)
 			*m = flatten(i, names)
 			return err
 		},
@@ -112,7 +118,7 @@ func NewListData() datasource.DataSource {
 			if err != nil {
 				return err
 			}
-			names, err := nodeNames(ctx, c)
+			names, err := data.NodeNames(ctx, c)
 			m.Instances = make([]DataModel, 0, len(all))
 			for _, i := range all {
 				if m.Fleet.IsNull() || i.Fleet == m.Fleet.ValueString() {
@@ -125,17 +131,15 @@ func NewListData() datasource.DataSource {
 }
 
 func dataAttributes(required []string) map[string]schema.Attribute {
-	all := data.Computed(resourceSchema().Attributes, required, []string{"wait_for", "delete_now", "timeouts", "unready"})
-	computed := func(about string) schema.StringAttribute {
-		return schema.StringAttribute{Computed: true, MarkdownDescription: about}
-	}
-	all["fleet"] = computed("The fleet that it is a member of.")
-	all["source"] = computed("Who declared it: `api` (Terraform is one of those), `file`, `request` or `fleet`.")
-	all["node"] = computed("The name of the node that it is on.")
-	all["node_id"] = computed("The id of that node.")
-	all["state"] = computed("How it stands: `running`, `asleep`, `failed` and so on.")
-	all["trouble"] = computed("Why `state` is not the whole truth: `lost` (its node is down), `unknown` (nobody has heard of it) or `waiting` (no node can run it); else null.")
-	all["reason"] = computed("Why, for a state or a trouble that needs a reason.")
+	all := data.Computed(resourceSchema().Attributes, required, []string{"wait_for", "delete_now", "timeouts", "unready", "env", "env_wo", "env_wo_version"})
+	all["env_names"] = schema.ListAttribute{Computed: true, ElementType: types.StringType, MarkdownDescription: "The names of its own variables, secret ones included."}
+	all["fleet"] = data.Text("The fleet that it is a member of.")
+	all["source"] = data.Text("Who declared it: `api` (Terraform is one of those), `file`, `request` or `fleet`.")
+	all["node"] = data.Text("The name of the node that it is on.")
+	all["node_id"] = data.Text("The id of that node.")
+	all["state"] = data.Text("How it stands: `running`, `asleep`, `failed` and so on.")
+	all["trouble"] = data.Text("Why `state` is not the whole truth: `lost` (its node is down), `unknown` (nobody has heard of it) or `waiting` (no node can run it); else null.")
+	all["reason"] = data.Text("Why, for a state or a trouble that needs a reason.")
 	all["healthy"] = schema.BoolAttribute{Computed: true, MarkdownDescription: "Whether it runs and has passed its last health check."}
 	return all
 }

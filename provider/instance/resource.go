@@ -4,11 +4,14 @@ package instance
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
+	"github.com/hashicorp/terraform-plugin-framework/list"
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
@@ -19,7 +22,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
+	"github.com/tenement-fleet/tenement/provider/internal/placement"
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
+	"github.com/tenement-fleet/tenement/provider/internal/secretenv"
 	"github.com/tenement-fleet/tenement/provider/internal/waiting"
 )
 
@@ -35,6 +40,10 @@ type Model struct {
 	DeleteNow types.Bool     `tfsdk:"delete_now"`
 	Timeouts  timeouts.Value `tfsdk:"timeouts"`
 	NotReady  types.String   `tfsdk:"unready"`
+
+	Settings
+	EnvWO        types.Map   `tfsdk:"env_wo"`
+	EnvWOVersion types.Int64 `tfsdk:"env_wo_version"`
 }
 
 // Unready implements managed.Waiter.
@@ -50,7 +59,7 @@ func (m *Model) Expand(context.Context) (*api.Instance, diag.Diagnostics) {
 	weight := managed.IntOr(m.Weight, api.DefaultWeight)
 	return &api.Instance{
 		Service: m.Service.ValueString(), ID: m.ID.ValueString(), Desired: managed.TextOr(m.Desired, api.DesiredRunning),
-		Weight: &weight, Pin: m.Pin.ValueString(), Source: api.SourceAPI,
+		Weight: &weight, Pin: m.Pin.ValueString(), Source: api.SourceAPI, Settings: m.expanded(),
 	}, nil
 }
 
@@ -61,11 +70,16 @@ func (m *Model) Flatten(_ context.Context, i *api.Instance) diag.Diagnostics {
 	m.Desired = types.StringValue(string(i.Desired))
 	m.Weight = types.Int64Value(int64(i.EffectiveWeight()))
 	m.Pin = managed.Text(m.Pin, i.Pin)
+	named, _ := m.split(i.Settings)
+	m.Settings = m.flattened(named)
 	return nil
 }
 
 // New returns the resource.
 func New() resource.Resource { return managed.New(kind()) }
+
+// NewList returns the list resource: the instances that no fleet and no tenement.toml has.
+func NewList() list.ListResource { return managed.NewList(kind()) }
 
 // kind is made once: Terraform's every call begins with New.
 var kind = sync.OnceValue(func() *managed.Kind[Model, api.Instance, *Model] {
@@ -88,15 +102,24 @@ var kind = sync.OnceValue(func() *managed.Kind[Model, api.Instance, *Model] {
 		Validate: (*api.Instance).Validate,
 		Revision: func(i *api.Instance) uint64 { return i.Revision },
 		Created:  func(i *api.Instance) time.Time { return i.CreatedAt },
-		Same:     same, Claim: claim, Respell: respell, Plan: plan,
-		Wait: waiting.Instance, Unready: waiting.InstanceUnready,
+		Same:     same, Claim: claim, Respell: respell, Plan: plan, Secrets: completeSettings,
+		Check: func(_ context.Context, m *Model) diag.Diagnostics { return secretenv.Check(m.Env, m.EnvWO) },
+		Wait:  waiting.Instance, Trial: waiting.InstanceTrial, Unready: waiting.InstanceUnready,
+		OfService: true,
+		List: func(ctx context.Context, c *client.Client, service string) ([]*api.Instance, error) {
+			all, err := c.Instances(ctx, client.InstanceQuery{Service: service})
+			return slices.DeleteFunc(all, func(i *api.Instance) bool { return claim(i) != nil }), err
+		},
 		Moves: []resource.StateMover{managed.NoMove("ten_fleet", "A fleet's instances belong to the fleet: none of them is a ten_instance. "+
 			"Keep the fleet and declare the instance beside it, or destroy the fleet first.")},
 	}
 })
 
-func same(a, b *api.Instance) bool {
-	x, y := *a, *b
+func same(got, want *api.Instance) bool {
+	x, y := *got, *want.Redacted()
+	if y.Settings == nil {
+		y.Settings = x.Settings
+	}
 	x.Source, y.Source, x.SourceNode, y.SourceNode = "", "", "", ""
 	return x.Equal(&y)
 }
@@ -129,6 +152,7 @@ func respell(ctx context.Context, c *client.Client, as, i *api.Instance) error {
 
 // plan completes ref, and asks where a new instance would go.
 func plan(ctx context.Context, p managed.Planning[Model]) {
+	secretenv.Plan(ctx, p, func(m *Model) (types.Map, types.List) { return m.Env, m.SecretEnv })
 	m := p.Plan
 	if m.Service.IsUnknown() || m.ID.IsUnknown() {
 		return
@@ -137,22 +161,24 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 	if ref := i.Ref().String(); m.Ref.ValueString() != ref {
 		p.Response.Diagnostics.Append(p.Response.Plan.SetAttribute(ctx, path.Root("ref"), ref)...)
 	}
-	if m.Desired.IsUnknown() || m.Weight.IsUnknown() || m.Pin.IsUnknown() || m.WaitFor.IsUnknown() {
+	if m.Desired.IsUnknown() || m.Weight.IsUnknown() || m.Pin.IsUnknown() || m.WaitFor.IsUnknown() || !m.known() {
 		return
 	}
 	created := p.State == nil || p.State.Ref.ValueString() != i.Ref().String()
 	if !created && p.State.Pin.Equal(m.Pin) {
 		return
 	}
-	d, err := p.Remote.PlanInstance(ctx, i)
-	var decisions []api.Decision
-	if d != nil {
-		decisions = append(decisions, *d)
+	if i.Settings.Env = nil; i.Settings.Empty() { // only the limits affect placement
+		i.Settings = nil
 	}
-	p.Remote.Judge(ctx, &p.Response.Diagnostics, remote.Subject{
+	decisions, err := p.Remote.PlanInstance(ctx, i)
+	p.Remote.ReportDecisions(ctx, &p.Response.Diagnostics, remote.Subject{
 		Name: "instance " + i.Ref().String(), Service: i.Service, In: p.Response.Plan.Schema,
-		Firm: created && managed.WaitFor(m.WaitFor) != managed.WaitNone,
-		Blame: func(string) path.Path {
+		Firm: created && m.Options().WaitFor != managed.WaitNone,
+		Blame: func(reason string) path.Path {
+			if limit, ok := placement.BlameLimit(reason); ok && slices.Contains(i.Settings.Keys(), limit) {
+				return path.Root(limit)
+			}
 			if i.Pin != "" {
 				return path.Root("pin")
 			}
@@ -162,8 +188,11 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 }
 
 func resourceSchema() schema.Schema {
-	return schema.Schema{
-		MarkdownDescription: "One copy of a service. Which node it is on, and how it does, are told by the data source of the same name.",
+	s := schema.Schema{
+		MarkdownDescription: "One copy of a service. Which node it is on, and how it does, are told by the data source of the same name.\n\n" +
+			"It may have its own `env`, `env_wo` and limits, over those of its service. A change of them restarts this instance alone. " +
+			"Terraform leaves a setting alone that the configuration has never named, such as a variable from `ten env set` without `env` here. " +
+			"Taking `env` or a limit out of the configuration removes it.",
 		Attributes: map[string]schema.Attribute{
 			"service": managed.NameAttribute("The service that it is a copy of."),
 			"id":      managed.NameAttribute("Its id within the service: 1 to 63 of `a-z 0-9 _ -`. It is served at `ID.SERVICE.DOMAIN`."),
@@ -181,6 +210,16 @@ func resourceSchema() schema.Schema {
 			"delete_now": managed.DeleteNowAttribute(),
 			"timeouts":   managed.TimeoutsAttribute(),
 			"unready":    managed.UnreadyAttribute(),
+			"env_wo": schema.MapAttribute{
+				// Not Sensitive: Terraform never shows a write-only value, and the new mark would plan an update of every older state.
+				Optional: true, WriteOnly: true, ElementType: types.StringType,
+				MarkdownDescription: "Its own secret variables, which Terraform keeps neither in the state nor in the plan. Write-only: needs Terraform 1.11. " +
+					"Values are written when the instance is created, when a name is new, and when `env_wo_version` changes. " +
+					"Left out, the instance keeps the secret variables that it has; `{}` removes them.",
+			},
+			"env_wo_version": schema.Int64Attribute{Optional: true, MarkdownDescription: "Change it to have the values of `env_wo` written again."},
 		},
 	}
+	maps.Copy(s.Attributes, settingsAttributes())
+	return s
 }

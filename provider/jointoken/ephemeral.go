@@ -10,16 +10,13 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/api/client"
+	"github.com/tenement-fleet/tenement/provider/internal/lease"
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
-	"github.com/tenement-fleet/tenement/provider/internal/remote"
 	"github.com/tenement-fleet/tenement/provider/internal/units"
 )
 
-const (
-	defaultLife = api.Duration(time.Hour)
-	timeout     = 2 * time.Minute
-	idKey       = "id"
-)
+const defaultLife = api.Duration(time.Hour)
 
 // Model is the ephemeral resource ten_join_token.
 type Model struct {
@@ -31,26 +28,49 @@ type Model struct {
 	Text        types.String `tfsdk:"text"`
 }
 
-// Ephemeral is the ephemeral resource ten_join_token.
-type Ephemeral struct{ remote *remote.Remote }
-
-var (
-	_ ephemeral.EphemeralResourceWithConfigure      = (*Ephemeral)(nil)
-	_ ephemeral.EphemeralResourceWithValidateConfig = (*Ephemeral)(nil)
-	_ ephemeral.EphemeralResourceWithClose          = (*Ephemeral)(nil)
-)
-
 // New returns the ephemeral resource.
 func New() ephemeral.EphemeralResource { return &Ephemeral{} }
 
-// Metadata implements ephemeral.EphemeralResource.
-func (e *Ephemeral) Metadata(_ context.Context, req ephemeral.MetadataRequest, resp *ephemeral.MetadataResponse) {
-	resp.TypeName = req.ProviderTypeName + "_join_token"
+// Ephemeral is the ephemeral resource ten_join_token.
+type Ephemeral struct{ lease.Resource[Model, leased] }
+
+type leased struct{}
+
+var _ = leased.Kind // the linter overlooks the type arguments of an embedded field
+
+func (leased) Kind() *lease.Kind[Model] {
+	return &lease.Kind[Model]{
+		Type: "join_token", Title: "join token", Schema: resourceSchema(),
+		Validate: validate,
+		Open:     open,
+		Revoke:   func(ctx context.Context, c *client.Client, id string) error { return c.DeleteJoinToken(ctx, id) },
+	}
 }
 
-// Schema implements ephemeral.EphemeralResource.
-func (e *Ephemeral) Schema(_ context.Context, _ ephemeral.SchemaRequest, resp *ephemeral.SchemaResponse) {
-	resp.Schema = schema.Schema{
+func validate(m *Model) (wrong api.FieldErrors) {
+	if d := m.ExpiresIn.Duration(defaultLife); d <= 0 { // the API would take 0 for never
+		wrong = append(wrong, api.FieldError{Field: "expires_in", Got: d.String(), Want: "a positive duration: it always ends"})
+	}
+	probe := api.JoinToken{ID: "000000000000", SHA256: make([]byte, 32), Description: m.Description.ValueString(), MaxUses: managed.IntOr(m.MaxUses, 0)}
+	return append(wrong, api.FieldsOf(probe.Validate())...)
+}
+
+func open(ctx context.Context, c *client.Client, m *Model) (lease.Lease, error) {
+	t, err := c.CreateJoinToken(ctx, api.JoinTokenRequest{
+		Description: m.Description.ValueString(), ExpiresIn: m.ExpiresIn.Duration(defaultLife), MaxUses: managed.IntOr(m.MaxUses, 0),
+	})
+	if err != nil {
+		return lease.Lease{}, err
+	}
+	m.ID, m.Text = types.StringValue(t.ID), types.StringValue(t.Text)
+	if m.Keep.ValueBool() {
+		return lease.Lease{}, nil
+	}
+	return lease.Lease{ID: t.ID}, nil
+}
+
+func resourceSchema() schema.Schema {
+	return schema.Schema{
 		MarkdownDescription: "A token with which servers join the cluster: `ten serve --token-file FILE` reads it. Every plan and every apply opens one of its own.",
 		Attributes: map[string]schema.Attribute{
 			"description": schema.StringAttribute{Optional: true, MarkdownDescription: "What it is for, at most 200 bytes."},
@@ -64,67 +84,5 @@ func (e *Ephemeral) Schema(_ context.Context, _ ephemeral.SchemaRequest, resp *e
 			"id":   schema.StringAttribute{Computed: true, MarkdownDescription: "The token's id, which tells nothing of its text."},
 			"text": schema.StringAttribute{Computed: true, Sensitive: true, MarkdownDescription: "What the token file is to hold."},
 		},
-	}
-}
-
-// Configure implements ephemeral.EphemeralResourceWithConfigure.
-func (e *Ephemeral) Configure(_ context.Context, req ephemeral.ConfigureRequest, resp *ephemeral.ConfigureResponse) {
-	e.remote = remote.From(req.ProviderData, &resp.Diagnostics)
-}
-
-// ValidateConfig implements ephemeral.EphemeralResourceWithValidateConfig.
-func (e *Ephemeral) ValidateConfig(ctx context.Context, req ephemeral.ValidateConfigRequest, resp *ephemeral.ValidateConfigResponse) {
-	var m Model
-	resp.Diagnostics.Append(req.Config.Get(ctx, &m)...)
-	var wrong api.FieldErrors
-	if d := m.ExpiresIn.Duration(defaultLife); d <= 0 { // the API would take 0 for never
-		wrong = append(wrong, api.FieldError{Field: "expires_in", Got: d.String(), Want: "a positive duration: it always ends"})
-	}
-	probe := api.JoinToken{ID: "000000000000", SHA256: make([]byte, 32), Description: m.Description.ValueString(), MaxUses: managed.IntOr(m.MaxUses, 0)}
-	if wrong = append(wrong, remote.Fields(probe.Validate())...); len(wrong) > 0 {
-		remote.Report(ctx, &resp.Diagnostics, req.Config.Schema, "Invalid join token", wrong)
-	}
-}
-
-// Open implements ephemeral.EphemeralResource.
-func (e *Ephemeral) Open(ctx context.Context, req ephemeral.OpenRequest, resp *ephemeral.OpenResponse) {
-	var m Model
-	resp.Diagnostics.Append(req.Config.Get(ctx, &m)...)
-	c := e.remote.Client(&resp.Diagnostics)
-	if resp.Diagnostics.HasError() {
-		return
-	}
-	bounded, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	t, err := c.CreateJoinToken(bounded, api.JoinTokenRequest{
-		Description: m.Description.ValueString(), ExpiresIn: m.ExpiresIn.Duration(defaultLife), MaxUses: managed.IntOr(m.MaxUses, 0),
-	})
-	if err != nil {
-		remote.Report(ctx, &resp.Diagnostics, req.Config.Schema, "Cannot create join token", err)
-		return
-	}
-	m.ID, m.Text = types.StringValue(t.ID), types.StringValue(t.Text)
-	resp.Diagnostics.Append(resp.Result.Set(ctx, &m)...)
-	if !m.Keep.ValueBool() {
-		resp.Diagnostics.Append(resp.Private.SetKey(ctx, idKey, []byte(`"`+t.ID+`"`))...)
-	}
-}
-
-// Close implements ephemeral.EphemeralResourceWithClose.
-func (e *Ephemeral) Close(ctx context.Context, req ephemeral.CloseRequest, resp *ephemeral.CloseResponse) {
-	text, diags := req.Private.GetKey(ctx, idKey)
-	resp.Diagnostics.Append(diags...)
-	if len(text) < 2 {
-		return // kept
-	}
-	id := string(text[1 : len(text)-1])
-	c := e.remote.Client(&resp.Diagnostics)
-	if resp.Diagnostics.HasError() {
-		return
-	}
-	bounded, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	if err := c.DeleteJoinToken(bounded, id); !managed.IsCode(err, api.CodeNotFound) {
-		remote.Report(ctx, &resp.Diagnostics, nil, "Cannot revoke join token "+id, err)
 	}
 }

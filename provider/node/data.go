@@ -56,29 +56,20 @@ type ListModel struct {
 	Nodes       []Described  `tfsdk:"nodes"`
 }
 
-func text[T ~string](s T) types.String { return managed.Text(types.StringNull(), s) }
-
-func status(n *api.Member) string {
-	if n.Reachable() {
-		return string(api.NodeUp)
-	}
-	return string(n.Status)
-}
-
 func describe(n *api.Member) Described {
 	labels := n.Labels
 	if labels == nil {
 		labels = map[string]string{}
 	}
 	return Described{
-		ID: text(n.ID), Name: text(n.Name), Role: text(n.Role), Status: text(status(n)), StatusReason: text(n.StatusReason),
-		Eligibility: text(n.Eligibility), Region: text(n.Region), Zone: text(n.Zone), Operator: text(n.Provider),
+		ID: data.TextOf(n.ID), Name: data.TextOf(n.Name), Role: data.TextOf(n.Role), Status: data.Status(n), StatusReason: data.TextOf(n.StatusReason),
+		Eligibility: data.TextOf(n.Eligibility), Region: data.TextOf(n.Region), Zone: data.TextOf(n.Zone), Operator: data.TextOf(n.Provider),
 		Labels: managed.TextMap(types.MapValueMust(types.StringType, nil), labels),
 		CPUs:   types.Int64Value(int64(n.Capacity.CPUs)), Memory: types.Int64Value(int64(n.Capacity.Memory)), Storage: types.Int64Value(int64(n.Capacity.Storage)),
 		Isolations: managed.TextList(types.ListNull(types.StringType), n.Isolations),
 		Lacks:      managed.TextMap(types.MapNull(types.StringType), n.Lacks), Instances: types.Int64Value(int64(n.Instances)),
-		Version: text(n.Version), HTTPAddress: text(n.HTTPAddress), PeerAddress: text(n.PeerAddress),
-		Vote: types.BoolValue(n.Votes()), Behind: text(n.Behind),
+		Version: data.TextOf(n.Version), HTTPAddress: data.TextOf(n.HTTPAddress), PeerAddress: data.TextOf(n.PeerAddress),
+		Vote: types.BoolValue(n.Votes()), Behind: data.TextOf(n.Behind),
 	}
 }
 
@@ -145,7 +136,7 @@ func readList(ctx context.Context, c *client.Client, m *ListModel) error {
 	agrees := func(want types.String, is string) bool { return want.IsNull() || want.ValueString() == is }
 	m.Nodes = []Described{}
 	for _, n := range all {
-		keep := agrees(m.Region, n.Region) && agrees(m.Zone, n.Zone) && agrees(m.Eligibility, string(n.Eligibility)) && agrees(m.Status, status(n))
+		keep := agrees(m.Region, n.Region) && agrees(m.Zone, n.Zone) && agrees(m.Eligibility, string(n.Eligibility)) && agrees(m.Status, data.Status(n).ValueString())
 		for _, holds := range conditions {
 			keep = keep && holds(&n.Node)
 		}
@@ -157,33 +148,27 @@ func readList(ctx context.Context, c *client.Client, m *ListModel) error {
 }
 
 func attributes() map[string]schema.Attribute {
-	text := func(about string) schema.StringAttribute {
-		return schema.StringAttribute{Computed: true, MarkdownDescription: about}
-	}
-	number := func(about string) schema.Int64Attribute {
-		return schema.Int64Attribute{Computed: true, MarkdownDescription: about}
-	}
 	return map[string]schema.Attribute{
-		"id":            text("The node's id, which it keeps for life."),
-		"name":          text("Its name."),
-		"role":          text("Its part in Raft: `leader`, `voter`, `nonvoter`, or null."),
-		"status":        text("Whether the leader reaches it: `up`, `down` or `left`."),
-		"status_reason": text("Why it is down."),
-		"eligibility":   text("Whether it may be given instances: `eligible`, `cordoned` or `draining`."),
-		"region":        text("Its region."),
-		"zone":          text("Its zone."),
-		"operator":      text("Whose machine it is: `provider` in placement rules, a word that Terraform keeps for itself."),
+		"id":            data.Text("The node's id, which it keeps for life."),
+		"name":          data.Text("Its name."),
+		"role":          data.Text("Its part in Raft: `leader`, `voter`, `nonvoter`, or null."),
+		"status":        data.Text("Whether the leader reaches it: `up`, `down` or `left`."),
+		"status_reason": data.Text("Why it is down."),
+		"eligibility":   data.Text("Whether it may be given instances: `eligible`, `cordoned` or `draining`."),
+		"region":        data.Text("Its region."),
+		"zone":          data.Text("Its zone."),
+		"operator":      data.Text("Whose machine it is: `provider` in placement rules, a word that Terraform keeps for itself."),
 		"labels":        schema.MapAttribute{Computed: true, ElementType: types.StringType, MarkdownDescription: "Its labels."},
-		"cpus":          number("CPUs that it has to give; 0 is no bound."),
-		"memory":        number("Bytes of memory that it has to give; 0 is no bound."),
-		"storage":       number("Bytes of storage that it has to give; 0 is no bound."),
+		"cpus":          data.Number("CPUs that it has to give; 0 is no bound."),
+		"memory":        data.Number("Bytes of memory that it has to give; 0 is no bound."),
+		"storage":       data.Number("Bytes of storage that it has to give; 0 is no bound."),
 		"lacks":         schema.MapAttribute{Computed: true, ElementType: types.StringType, MarkdownDescription: "Isolation levels, and limits by the name of their attribute, that it can't provide, and why."},
 		"isolations":    schema.ListAttribute{Computed: true, ElementType: types.StringType, MarkdownDescription: "The isolation levels that work on it."},
-		"instances":     number("How many instances are placed on it."),
-		"version":       text("The version of ten that it runs."),
-		"http_address":  text("Where its HTTP port is, `host:port`."),
-		"peer_address":  text("Where its peer port is, `host:port`."),
+		"instances":     data.Number("How many instances are placed on it."),
+		"version":       data.Text("The version of ten that it runs."),
+		"http_address":  data.Text("Where its HTTP port is, `host:port`."),
+		"peer_address":  data.Text("Where its peer port is, `host:port`."),
 		"vote":          schema.BoolAttribute{Computed: true, MarkdownDescription: "Whether it may be given a vote."},
-		"behind":        text("Why it does not follow what the cluster decides, although it answers. It is given no instances then."),
+		"behind":        data.Text("Why it does not follow what the cluster decides, although it answers. It is given no instances then."),
 	}
 }

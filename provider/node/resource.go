@@ -39,11 +39,11 @@ type Model struct {
 // Unready implements managed.Waiter.
 func (m *Model) Unready() *types.String { return &m.NotReady }
 
-// object is what users write of a node.
+// object is the part of a node that users write.
 type object struct {
 	Node        string          // name or id, as it was written
 	Eligibility api.Eligibility // "" leaves the node as it is
-	found       bool            // nobody has said anything of it here
+	found       bool            // the configuration has no eligibility
 }
 
 // Options implements managed.Model.
@@ -104,7 +104,7 @@ func kind() *managed.Kind[Model, object, *Model] {
 			return waiting.DrainUnready(ctx, c, o.Node)
 		},
 		Plan: plan,
-		List: func(ctx context.Context, c *client.Client, _ managed.Filter) ([]*object, error) {
+		List: func(ctx context.Context, c *client.Client, _ string) ([]*object, error) {
 			members, err := c.Nodes(ctx)
 			out := make([]*object, len(members))
 			for i, n := range members {
@@ -123,8 +123,8 @@ func get(ctx context.Context, c *client.Client, name string) (*object, *api.Memb
 	return &object{Node: name, Eligibility: n.Eligibility}, n, nil
 }
 
-// revision stands for what users write of a node. The node's own revision won't do: it
-// changes whenever the node is started or can't be reached.
+// revision stands for the eligibility alone. The node's own revision also changes when the node
+// starts or can't be reached.
 func revision(o *object) uint64 {
 	for i, e := range api.Eligibilities() {
 		if e == o.Eligibility {
@@ -134,8 +134,8 @@ func revision(o *object) uint64 {
 	return 0
 }
 
-// put says what a node is eligible for, unless somebody else has said so since ifMatch was
-// its revision. A revision of 0 adopts the node: it was made by joining.
+// put sets a node's eligibility, unless somebody else has changed it since revision ifMatch. A
+// revision of 0 adopts the node, which exists since it has joined.
 func put(ctx context.Context, c *client.Client, o *object, ifMatch *uint64) (*object, error) {
 	for {
 		is, n, err := get(ctx, c, o.Node)
@@ -174,8 +174,8 @@ func validate(o *object) error {
 	return errs
 }
 
-// plan says what becomes of a node of which nothing is said any more, and what would stay on
-// one that is to be drained, for no other takes it.
+// plan undoes the eligibility that a configuration no longer has. Of a node that is to be drained
+// it reports the instances that no other node takes.
 func plan(ctx context.Context, p managed.Planning[Model]) {
 	m := p.Plan
 	if undone(ctx, p) {
@@ -198,7 +198,7 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 	}
 	subject := remote.Subject{Name: "what is on node " + name, In: p.Response.Plan.Schema, Blame: func(string) path.Path { return path.Root("eligibility") }}
 	if err != nil {
-		p.Remote.Judge(ctx, diags, subject, nil, err)
+		p.Remote.ReportDecisions(ctx, diags, subject, nil, err)
 		return
 	}
 	_, n, err := get(ctx, p.Remote.Client(diags), name)
@@ -210,8 +210,8 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 	}
 }
 
-// undone reports whether the configuration says nothing any more of what it had cordoned or
-// drained, and nobody else has changed since.
+// undone reports whether the configuration had cordoned or drained the node and no longer has an
+// eligibility, and nobody else has changed the node since.
 func undone(ctx context.Context, p managed.Planning[Model]) bool {
 	if p.State == nil {
 		return false

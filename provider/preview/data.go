@@ -55,13 +55,9 @@ func read(ctx context.Context, c *client.Client, m *Model) error {
 	if err != nil {
 		return err
 	}
-	nodes, err := c.Nodes(ctx)
+	names, err := data.NodeNames(ctx, c)
 	if err != nil {
 		return err
-	}
-	names := map[string]string{}
-	for _, n := range nodes {
-		names[n.ID] = n.Name
 	}
 	m.Possible, m.Decisions = types.BoolValue(true), []Decision{}
 	for i := range res.Changes {
@@ -77,7 +73,8 @@ func read(ctx context.Context, c *client.Client, m *Model) error {
 	return nil
 }
 
-// request makes the question out of the configuration, and tells which answers count.
+// request makes the request for the dry run. Its second result reports whether the configuration
+// asks about an instance.
 func request(m *Model) (*api.PlanRequest, func(api.Ref) bool, error) {
 	service := m.Service.ValueString()
 	ids := managed.Texts(m.Instances)
@@ -116,7 +113,7 @@ func describe(d *api.Decision, names map[string]string) Decision {
 		if name, ok := names[id]; ok {
 			id = name
 		}
-		return managed.Text(types.StringNull(), id)
+		return data.TextOf(id)
 	}
 	out := Decision{Ref: types.StringValue(d.Ref.String()), From: node(d.From), Node: node(d.Node), Reason: types.StringValue(d.Reason), Excluded: []Exclusion{}}
 	for _, e := range d.Excluded {
@@ -126,9 +123,6 @@ func describe(d *api.Decision, names map[string]string) Decision {
 }
 
 func dataSchema() schema.Schema {
-	text := func(about string) schema.StringAttribute {
-		return schema.StringAttribute{Computed: true, MarkdownDescription: about}
-	}
 	return schema.Schema{
 		MarkdownDescription: "Where instances would go if they were declared now, and why, or why nowhere. It changes nothing. Without `instances`, `fleet` and " +
 			"`drain` it tells what the cluster is about to move anyway.",
@@ -147,15 +141,15 @@ func dataSchema() schema.Schema {
 			"decisions": schema.ListNestedAttribute{
 				Computed: true, MarkdownDescription: "What would be placed, moved, or left without a node.",
 				NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
-					"ref":    text("The instance, `service:id`."),
-					"from":   text("The node that it is on; null for a new one."),
-					"node":   text("The node that it would be on; null: none takes it."),
-					"reason": text("Why this node, or why none."),
+					"ref":    data.Text("The instance, `service:id`."),
+					"from":   data.Text("The node that it is on; null for a new one."),
+					"node":   data.Text("The node that it would be on; null: none takes it."),
+					"reason": data.Text("Why this node, or why none."),
 					"excluded": schema.ListNestedAttribute{
 						Computed: true, MarkdownDescription: "What ruled out how many nodes.",
 						NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
-							"reason": text("Such as `zone = eu-1` or `memory`."),
-							"nodes":  schema.Int64Attribute{Computed: true, MarkdownDescription: "How many."},
+							"reason": data.Text("Such as `zone = eu-1` or `memory`."),
+							"nodes":  data.Number("How many."),
 						}},
 					},
 				}},

@@ -9,7 +9,6 @@ import (
 
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/provider/internal/data"
-	"github.com/tenement-fleet/tenement/provider/internal/managed"
 )
 
 // DataModel is the data source ten_route.
@@ -32,19 +31,16 @@ type Effective struct {
 // NewData returns the data source.
 func NewData() datasource.DataSource {
 	all := data.Computed(resourceSchema().Attributes, []string{"name"}, []string{"timeouts"})
-	text := func(about string) schema.StringAttribute {
-		return schema.StringAttribute{Computed: true, MarkdownDescription: about}
-	}
-	all["source"] = text("Who declared it: `api` (Terraform is one of those).")
+	all["source"] = data.Text("Who declared it: `api` (Terraform is one of those).")
 	all["effective"] = schema.ListNestedAttribute{
 		Computed: true, MarkdownDescription: "What each of the backends gets, in their order.",
 		NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
-			"service":  text("The service."),
-			"instance": text("The instance's id."),
-			"fleet":    text("The fleet's name."),
-			"weight":   schema.Int64Attribute{Computed: true, MarkdownDescription: "Its weight as it is declared."},
+			"service":  data.Text("The service."),
+			"instance": data.Text("The instance's id."),
+			"fleet":    data.Text("The fleet's name."),
+			"weight":   data.Number("Its weight as it is declared."),
 			"share":    schema.Float64Attribute{Computed: true, MarkdownDescription: "How many of 100 requests it gets."},
-			"reason":   text("Why `share` is 0; null when it is not."),
+			"reason":   data.Text("Why `share` is 0; null when it is not."),
 		}},
 	}
 	return data.New(&data.Kind[DataModel]{
@@ -55,13 +51,12 @@ func NewData() datasource.DataSource {
 			if err != nil {
 				return err
 			}
-			text := func(s string) types.String { return managed.Text(types.StringNull(), s) }
 			m.Source, m.Effective = types.StringValue(string(r.Source)), []Effective{}
 			for i := range r.Effective {
 				e := &r.Effective[i]
 				m.Effective = append(m.Effective, Effective{
-					Service: text(e.Service), Instance: text(e.Instance), Fleet: text(e.Fleet), Weight: types.Int64Value(int64(e.EffectiveWeight())),
-					Share: types.Float64Value(e.Share), Reason: text(e.Reason),
+					Service: data.TextOf(e.Service), Instance: data.TextOf(e.Instance), Fleet: data.TextOf(e.Fleet), Weight: types.Int64Value(int64(e.EffectiveWeight())),
+					Share: types.Float64Value(e.Share), Reason: data.TextOf(e.Reason),
 				})
 			}
 			return data.Problem(m.Flatten(ctx, &r.Route))

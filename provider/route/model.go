@@ -13,7 +13,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
 )
 
-// Spec is what a route says, in Terraform's types; see api.Route.
+// Spec is an api.Route in Terraform's types.
 type Spec struct {
 	Name     types.String `tfsdk:"name"`
 	Hosts    types.List   `tfsdk:"hosts"`

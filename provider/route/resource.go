@@ -66,7 +66,7 @@ func kind() *managed.Kind[Model, api.Route, *Model] {
 		LooksAt:     map[string][]string{"hosts": {"paths"}, "paths": {"hosts"}, "backends": {"mode"}},
 		Plan:        plan,
 		PlanRemoval: func(r *remote.Remote, m *Model) { r.WillRoute(m.Name.ValueString(), nil) },
-		List: func(ctx context.Context, c *client.Client, _ managed.Filter) ([]*api.Route, error) {
+		List: func(ctx context.Context, c *client.Client, _ string) ([]*api.Route, error) {
 			all, err := c.Routes(ctx)
 			out := make([]*api.Route, len(all))
 			for i, r := range all {
@@ -77,7 +77,7 @@ func kind() *managed.Kind[Model, api.Route, *Model] {
 	}
 }
 
-// plan tells that another route has a host and path, and keeps it.
+// plan warns if another route has the same host and path, and keeps them.
 func plan(ctx context.Context, p managed.Planning[Model]) {
 	if !p.Remote.Known() {
 		return

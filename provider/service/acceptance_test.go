@@ -37,6 +37,7 @@ const every = `
   isolation = "namespace"
   isolation_fallbacks = ["sandbox"]
   mounts = ["/srv/models", "/srv/in:/in:rw"]
+  writable = ["media", "var/db"]
   network = "none"
   idle_timeout = "5m"
   startup_timeout = "20s"
@@ -85,6 +86,8 @@ const other = `
   isolation = "process"
   isolation_fallbacks = ["namespace"]
   mounts = ["/srv/models:ro"]
+  writable = ["media"]
+  port = 5432
   network = "host"
   idle_timeout = "0s"
   startup_timeout = "21s"
@@ -102,6 +105,8 @@ const other = `
   io_limit = "20MiB"
   storage_quota_soft = false
   storage_quota = "3GiB"
+  storage_replicas = 1
+  storage_replicate_every = "1m"
   storage_persist = true
   kernel = "/k2"
   rootfs = "/r2"
@@ -228,20 +233,20 @@ resource "ten_instance" "bob" {
 	)
 }
 
-// TestBrokenService: an apply of a service that does not work fails, although it is written;
+// TestBrokenService: an apply of a service that does not work fails and goes back;
 // the next plan has it to do still, and one that works completes it.
 func TestBrokenService(t *testing.T) {
 	c := acctest.Here(t, 1, acctest.Config{Machine: acctest.Breaking(t)})
 	config := func(version string) string {
-		return c.HCL("%s", service("web", fmt.Sprintf("  command = \"true\"\n  isolation = \"process\"\n  env = { VERSION = %q }", version))+
+		return c.HCL("%s", service("web", fmt.Sprintf("  command = \"true\"\n  isolation = \"process\"\n  rollout = { trial = \"0s\" }\n  env = { VERSION = %q }", version))+
 			"resource \"ten_fleet\" \"web\" {\n  service = ten_service.web.name\n  name = \"f\"\n  replicas = 3\n}\n")
 	}
 	state := func(check knownvalue.Check) []statecheck.StateCheck {
-		return []statecheck.StateCheck{statecheck.ExpectKnownValue(at, tfjsonpath.New("rollout"), check)}
+		return []statecheck.StateCheck{statecheck.ExpectKnownValue(at, tfjsonpath.New("unready"), check)}
 	}
 	acctest.Run(t,
 		resource.TestStep{Config: config("1"), ConfigStateChecks: state(knownvalue.Null())},
-		resource.TestStep{Config: config("broken"), ExpectError: regexp.MustCompile(`(?s)is not rolled out.*web:f-0 failed:\s+ended with\s+exit\s+code\s+3`)},
+		resource.TestStep{Config: config("broken"), ExpectError: regexp.MustCompile(`(?s)is not rolled out.*web:f-.*ended\s+with\s+exit\s+code\s+3`)},
 		resource.TestStep{Config: config("broken"), PlanOnly: true, ExpectNonEmptyPlan: true},
 		resource.TestStep{
 			PreConfig: func() {

@@ -1,8 +1,8 @@
 package service
 
 import (
+	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
@@ -12,10 +12,11 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
 	"github.com/tenement-fleet/tenement/provider/internal/placement"
+	"github.com/tenement-fleet/tenement/provider/internal/secretenv"
 	"github.com/tenement-fleet/tenement/provider/internal/units"
 )
 
-// Spec is what a service says, in Terraform's types; see api.Service.
+// Spec is an api.Service in Terraform's types.
 type Spec struct {
 	Name           types.String `tfsdk:"name"`
 	Command        types.String `tfsdk:"command"`
@@ -24,11 +25,13 @@ type Spec struct {
 	Env            types.Map    `tfsdk:"env"`
 	SecretEnv      types.List   `tfsdk:"secret_env"`
 	Socket         types.String `tfsdk:"socket"`
+	Port           types.Int64  `tfsdk:"port"`
 	Health         types.String `tfsdk:"health"`
 	HealthInterval units.Value  `tfsdk:"health_interval"`
 	Isolation      types.String `tfsdk:"isolation"`
 	Fallbacks      types.List   `tfsdk:"isolation_fallbacks"`
 	Mounts         types.List   `tfsdk:"mounts"`
+	Writable       types.List   `tfsdk:"writable"`
 	Network        types.String `tfsdk:"network"`
 	IdleTimeout    units.Value  `tfsdk:"idle_timeout"`
 	StartupTimeout units.Value  `tfsdk:"startup_timeout"`
@@ -46,6 +49,8 @@ type Spec struct {
 	IOLimit        units.Value  `tfsdk:"io_limit"`
 	StorageQuota   units.Value  `tfsdk:"storage_quota"`
 	QuotaSoft      types.Bool   `tfsdk:"storage_quota_soft"`
+	Replicas       types.Int64  `tfsdk:"storage_replicas"`
+	ReplicateEvery units.Value  `tfsdk:"storage_replicate_every"`
 	StoragePersist types.Bool   `tfsdk:"storage_persist"`
 	Kernel         types.String `tfsdk:"kernel"`
 	Rootfs         types.String `tfsdk:"rootfs"`
@@ -56,7 +61,11 @@ type Spec struct {
 	MaxInstances   types.Int64  `tfsdk:"max_instances"`
 	Placement      types.Object `tfsdk:"placement"`
 	OnDisconnect   types.String `tfsdk:"on_disconnect"`
-	Rollout        types.String `tfsdk:"rollout"`
+	Bundle         types.String `tfsdk:"bundle"`
+	Build          types.String `tfsdk:"build"`
+	Migrate        types.String `tfsdk:"migrate"`
+	Rollout        types.Object `tfsdk:"rollout"`
+	Jobs           types.Map    `tfsdk:"jobs"`
 }
 
 // Model is a ten_service.
@@ -65,11 +74,27 @@ type Model struct {
 	EnvWO        types.Map      `tfsdk:"env_wo"`
 	EnvWOVersion types.Int64    `tfsdk:"env_wo_version"`
 	Timeouts     timeouts.Value `tfsdk:"timeouts"`
+	NotReady     types.String   `tfsdk:"unready"`
 }
 
-// Options implements managed.Model.
+// Unready implements managed.Waiter.
+func (m *Model) Unready() *types.String { return &m.NotReady }
+
+// Flatten implements managed.Model. The state has the bundle only if the configuration names one,
+// so that ten deploy is no drift.
+func (m *Model) Flatten(ctx context.Context, s *api.Service) diag.Diagnostics {
+	named := m.Bundle
+	diags := m.Spec.Flatten(ctx, s)
+	if m.Bundle = named; named.ValueString() != "" {
+		m.Bundle = types.StringValue(cmp.Or(s.Bundle, api.BundleNone))
+	}
+	return diags
+}
+
+// Options implements managed.Model. A configuration that names the bundle answers for every rollout,
+// also for that of an apply which was killed before it wrote its state.
 func (m *Model) Options() managed.Options {
-	return managed.Options{WaitFor: "rolled out", Timeouts: m.Timeouts}
+	return managed.Options{WaitFor: "rolled out", Timeouts: m.Timeouts, Strict: m.Bundle.ValueString() != ""}
 }
 
 // defaults is what the API fills in.
@@ -79,7 +104,7 @@ func defaults() *api.Service {
 	return s
 }
 
-// Expand implements managed.Model. Of secret variables the names are in it, not the values.
+// Expand implements managed.Model. It has the names of secret variables, not their values.
 func (m *Spec) Expand(ctx context.Context) (*api.Service, diag.Diagnostics) {
 	d := defaults()
 	rules, diags := placement.Expand(ctx, m.Placement)
@@ -90,6 +115,7 @@ func (m *Spec) Expand(ctx context.Context) (*api.Service, diag.Diagnostics) {
 		Health: m.Health.ValueString(), HealthInterval: m.HealthInterval.Duration(d.HealthInterval),
 		Isolation: managed.TextOr(m.Isolation, d.Isolation), IsolationFallbacks: managed.Words[api.Isolation](m.Fallbacks),
 		Mounts: managed.Words[api.Mount](m.Mounts), Network: managed.TextOr(m.Network, api.Network("")),
+		Port: managed.IntOr(m.Port, 0), Writable: managed.Words[string](m.Writable),
 		IdleTimeout: m.IdleTimeout.Duration(0), StartupTimeout: m.StartupTimeout.Duration(d.StartupTimeout),
 		RequestTimeout: m.RequestTimeout.Duration(d.RequestTimeout), StopTimeout: m.StopTimeout.Duration(d.StopTimeout),
 		Restart: managed.TextOr(m.Restart, d.Restart), MaxRestarts: managed.IntOr(m.MaxRestarts, d.MaxRestarts),
@@ -98,17 +124,28 @@ func (m *Spec) Expand(ctx context.Context) (*api.Service, diag.Diagnostics) {
 		MemoryLimit: m.MemoryLimit.Size(), CPUShares: managed.IntOr(m.CPUShares, 0),
 		CPULimit: managed.IntOr(m.CPULimit, 0), PidsLimit: managed.IntOr(m.PidsLimit, 0), IOLimit: m.IOLimit.Size(),
 		StorageQuota: m.StorageQuota.Size(), StorageQuotaSoft: m.QuotaSoft.ValueBool(), StoragePersist: &persist,
+		StorageReplicas: managed.IntOr(m.Replicas, 0), StorageReplicateEvery: m.ReplicateEvery.Duration(0),
 		Kernel: m.Kernel.ValueString(), Rootfs: m.Rootfs.ValueString(), Memory: m.Memory.Size(),
 		VCPUs: managed.IntOr(m.VCPUs, 0), VsockPort: managed.IntOr(m.VsockPort, 0),
 		SpawnOnRequest: m.SpawnOnRequest.ValueBool(), MaxInstances: managed.IntOr(m.MaxInstances, d.MaxInstances),
 		Placement: rules, OnDisconnect: managed.TextOr(m.OnDisconnect, api.OnDisconnect("")),
+		Bundle: m.Bundle.ValueString(), Build: m.Build.ValueString(), Migrate: m.Migrate.ValueString(),
+		RolloutRules: expandRules(m.Rollout), Jobs: expandJobs(m.Jobs),
 		Source: api.SourceAPI,
 	}
 	canonical(s)
 	return s, diags
 }
 
-// canonical brings into the API's form what several forms mean the same.
+// replicateEvery leaves the default null, so that a state without the attribute plans no change.
+func replicateEvery(was units.Value, s *api.Service) units.Value {
+	if s.StorageReplicateEvery == 0 && (was.IsNull() || was.IsUnknown()) {
+		return units.Null(units.DurationKind)
+	}
+	return units.FromDuration(was, s.ReplicateEvery())
+}
+
+// canonical gives the API's form to fields that have several forms.
 func canonical(s *api.Service) {
 	if s.Args == nil {
 		if words, err := api.SplitWords(s.Command); err == nil && len(words) > 0 {
@@ -121,12 +158,15 @@ func canonical(s *api.Service) {
 	if s.OnDisconnect == api.DisconnectReplace {
 		s.OnDisconnect = ""
 	}
+	if s.StorageReplicateEvery == api.DefaultReplicateEvery {
+		s.StorageReplicateEvery = 0
+	}
 	if s.Network == api.NetworkHost {
 		s.Network = ""
 	}
 }
 
-// Flatten implements managed.Model.
+// Flatten makes the attributes describe all of a service.
 func (m *Spec) Flatten(ctx context.Context, s *api.Service) diag.Diagnostics {
 	m.flattenProgram(s)
 	m.HealthInterval = units.FromDuration(m.HealthInterval, s.HealthInterval)
@@ -145,6 +185,8 @@ func (m *Spec) Flatten(ctx context.Context, s *api.Service) diag.Diagnostics {
 	m.PidsLimit = managed.Int(m.PidsLimit, s.PidsLimit)
 	m.IOLimit = units.FromSize(m.IOLimit, s.IOLimit)
 	m.QuotaSoft = types.BoolValue(s.StorageQuotaSoft)
+	m.Replicas = managed.Int(m.Replicas, s.StorageReplicas)
+	m.ReplicateEvery = replicateEvery(m.ReplicateEvery, s)
 	m.StorageQuota = units.FromSize(m.StorageQuota, s.StorageQuota)
 	m.StoragePersist = types.BoolValue(s.Persist())
 	m.Kernel = managed.Text(m.Kernel, s.Kernel)
@@ -155,17 +197,15 @@ func (m *Spec) Flatten(ctx context.Context, s *api.Service) diag.Diagnostics {
 	m.SpawnOnRequest = types.BoolValue(s.SpawnOnRequest)
 	m.MaxInstances = types.Int64Value(int64(s.MaxInstances))
 	m.OnDisconnect = types.StringValue(string(s.Disconnect()))
-	m.Rollout = types.StringNull()
-	if s.Rollout != nil {
-		m.Rollout = types.StringValue(s.Rollout.String())
-	}
+	m.Bundle, m.Build, m.Migrate = managed.Text(m.Bundle, s.Bundle), managed.Text(m.Build, s.Build), managed.Text(m.Migrate, s.Migrate)
+	m.Rollout, m.Jobs = flattenRules(m.Rollout, s.RolloutRules), flattenJobs(m.Jobs, s.Jobs)
 	var diags diag.Diagnostics
 	m.Placement, diags = placement.Flatten(ctx, m.Placement, s.Placement)
 	return diags
 }
 
-// flattenProgram leaves command and args as they are while they mean the same program:
-// who writes one line gets one line back.
+// flattenProgram keeps command and args while they mean the same program: a command written as
+// one line stays one line.
 func (m *Spec) flattenProgram(s *api.Service) {
 	was := api.Service{Command: m.Command.ValueString(), Args: managed.Texts(m.Args)}
 	canonical(&was)
@@ -179,22 +219,14 @@ func (m *Spec) flattenProgram(s *api.Service) {
 	}
 	m.Name = types.StringValue(s.Name)
 	m.Workdir = managed.Text(m.Workdir, s.Workdir)
-	m.flattenEnv(s)
+	m.Env = secretenv.Flatten(m.Env, m.SecretEnv, s.Redacted().Env)
+	m.SecretEnv = managed.TextList(m.SecretEnv, s.SecretEnv)
 	m.Socket = managed.Text(m.Socket, s.Socket)
 	m.Health = managed.Text(m.Health, s.Health)
 	m.Isolation = types.StringValue(string(s.Isolation))
 	m.Fallbacks = managed.TextList(m.Fallbacks, s.IsolationFallbacks)
 	m.Mounts = managed.TextList(m.Mounts, s.Mounts)
+	m.Writable = managed.TextList(m.Writable, s.Writable)
+	m.Port = managed.Int(m.Port, s.Port)
 	m.Network = types.StringValue(string(s.NetworkOrHost()))
-}
-
-// flattenEnv keeps secrets out of the state: also one that somebody has made plain, while
-// it is secret here. The next plan will say so.
-func (m *Spec) flattenEnv(s *api.Service) {
-	plain := maps.Clone(s.Redacted().Env)
-	for _, name := range managed.Texts(m.SecretEnv) {
-		delete(plain, name)
-	}
-	m.Env = managed.TextMap(m.Env, plain)
-	m.SecretEnv = managed.TextList(m.SecretEnv, s.SecretEnv)
 }

@@ -33,8 +33,13 @@ func TestRoundTrip(t *testing.T) {
 		s.Rollout = nil
 		return s
 	}
-	modeltest.RoundTrip[Model, api.Service](t, resourceSchema(), blank, valid,
-		"Source", "SourceNode", "Revision", "CreatedAt", "CreateKey", "UpdatedAt", "Rollout")
+	named := func() *Model {
+		m := blank()
+		m.Bundle = types.StringValue(api.BundleNone)
+		return m
+	}
+	modeltest.RoundTrip[Model, api.Service](t, resourceSchema(), named, valid,
+		"Source", "SourceNode", "Revision", "CreatedAt", "CreateKey", "UpdatedAt", "Rollout", "Built", "ProgramRevision")
 }
 
 // What is left out is what the API fills in.
@@ -48,7 +53,7 @@ func TestDefaults(t *testing.T) {
 		t.Errorf("expanded to\n%+v\nnot\n%+v\n%v", got, want, diags)
 	}
 	for name, a := range resourceSchema().Attributes {
-		if a.IsComputed() && !a.IsOptional() && name != "secret_env" && name != "rollout" {
+		if a.IsComputed() && !a.IsOptional() && name != "secret_env" && name != "unready" {
 			t.Errorf("%s is the cluster's alone to say: does it change by itself?", name)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// AttributeTypes returns the attributes of a ten_service that say what the service is.
+// AttributeTypes returns the types of the attributes that describe a service.
 func AttributeTypes() map[string]attr.Type {
 	out := map[string]attr.Type{}
 	for name, a := range attributes() {

@@ -11,21 +11,21 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
+	"github.com/tenement-fleet/tenement/provider/internal/placement"
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
+	"github.com/tenement-fleet/tenement/provider/internal/secretenv"
 )
 
-// plan tells the dry runs of the service's instances what it will be, and people whether the
-// cluster would take it, and whether the instances that there are would still find a node.
+// plan stores the service for the dry runs of its instances. It reports whether the cluster would
+// take the service, and whether the existing instances would still find a node.
 func plan(ctx context.Context, p managed.Planning[Model]) {
-	planSecrets(ctx, p)
-	// An apply is done when there is no rollout any more: while there is one, that is a change.
-	p.Response.Diagnostics.Append(p.Response.Plan.SetAttribute(ctx, path.Root("rollout"), types.StringNull())...)
+	secretenv.Plan(ctx, p, func(m *Model) (types.Map, types.List) { return m.Env, m.SecretEnv })
 	m := p.Plan
 	if m.Name.IsUnknown() || !p.Remote.Known() {
 		return
 	}
 	s, diags := m.Expand(ctx)
-	s.SecretEnv = nil // the values are not known before the apply, and have no say in where
+	s.SecretEnv, s.Bundle = nil, "" // the cluster gets both in the apply, and they don't affect placement
 	p.Response.Diagnostics.Append(diags...)
 	if !known(p.Request.Plan) {
 		p.Remote.WillPut(s.Name, nil)
@@ -38,58 +38,36 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 			return
 		}
 	}
-	res, err := p.Remote.DryRun(ctx, s.Name, api.PlanRequest{Service: s})
-	var decisions []api.Decision
-	if res != nil {
-		for _, d := range res.Changes {
-			if d.Ref.Service == s.Name {
-				decisions = append(decisions, d)
-			}
-		}
-	}
-	p.Remote.Judge(ctx, &p.Response.Diagnostics, remote.Subject{
+	decisions, err := p.Remote.Decisions(ctx, s.Name, api.PlanRequest{Service: s}, func(ref api.Ref) bool { return ref.Service == s.Name })
+	p.Remote.ReportDecisions(ctx, &p.Response.Diagnostics, remote.Subject{
 		Name: "all instances of service " + s.Name, Service: s.Name, In: p.Response.Plan.Schema,
 		Blame: func(reason string) path.Path { return blame(s, reason) },
 	}, decisions, err)
 }
 
-// blame tells which attribute of a service has to do with a reason.
+// blame returns the attribute of a service that causes a reason.
 func blame(s *api.Service, reason string) path.Path {
-	if limit, ok := strings.CutPrefix(reason, "can't enforce "); ok {
+	if limit, ok := placement.BlameLimit(reason); ok {
 		return path.Root(limit)
 	}
-	name, _, _ := strings.Cut(reason, " ")
-	switch name {
-	case "memory":
-		return path.Root("memory_limit")
-	case "cpu":
-		return path.Root("cpu_shares")
-	case "storage":
-		return path.Root("storage_quota")
-	case "isolation":
+	if strings.HasPrefix(reason, "isolation ") {
 		return path.Root("isolation")
-	case "anti-affinity":
-		return path.Root("placement").AtName("anti_affinity")
 	}
-	if s.Placement != nil {
-		for i, k := range s.Placement.Constraints {
-			if string(k) == reason {
-				return path.Root("placement").AtName("constraints").AtListIndex(i)
-			}
-		}
+	if at, ok := placement.Blame(s.Placement, reason); ok {
+		return at
 	}
 	return path.Root("name")
 }
 
-// known reports whether all is known that counts when a node is chosen. The environment
-// does not: it often has what only an apply tells. Neither does how far a change is.
+// known reports whether everything is known that affects placement. The environment, which often
+// has values that only an apply knows, and the bundle don't.
 func known(plan tfsdk.Plan) bool {
 	var all map[string]tftypes.Value
 	if plan.Raw.As(&all) != nil {
 		return false
 	}
 	for name, v := range all {
-		if !strings.HasPrefix(name, "env") && name != "secret_env" && name != "rollout" && !v.IsFullyKnown() {
+		if !strings.HasPrefix(name, "env") && name != "secret_env" && name != "bundle" && name != "unready" && !v.IsFullyKnown() {
 			return false
 		}
 	}

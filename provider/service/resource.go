@@ -3,14 +3,15 @@ package service
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/terraform-plugin-framework-validators/int64validator"
 	"github.com/hashicorp/terraform-plugin-framework-validators/listvalidator"
+	"github.com/hashicorp/terraform-plugin-framework/list"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/booldefault"
@@ -29,6 +30,9 @@ import (
 // New returns the resource.
 func New() resource.Resource { return managed.New(kind()) }
 
+// NewList returns the list resource: the services that no tenement.toml declares.
+func NewList() list.ListResource { return managed.NewList(kind()) }
+
 // kind is made once: Terraform's every call begins with New.
 var kind = sync.OnceValue(func() *managed.Kind[Model, api.Service, *Model] {
 	return &managed.Kind[Model, api.Service, *Model]{
@@ -44,13 +48,11 @@ var kind = sync.OnceValue(func() *managed.Kind[Model, api.Service, *Model] {
 		Get: func(ctx context.Context, c *client.Client, k managed.Key) (*api.Service, error) {
 			return c.Service(ctx, k[0])
 		},
-		Put: func(ctx context.Context, c *client.Client, s *api.Service, ifMatch *uint64) (*api.Service, error) {
-			return c.PutService(ctx, s, ifMatch)
-		},
+		Put: put,
 		Delete: func(ctx context.Context, c *client.Client, s *api.Service, ifMatch *uint64) error {
 			return c.DeleteService(ctx, s.Name, ifMatch)
 		},
-		Validate: (*api.Service).Validate,
+		Validate: validate,
 		Revision: func(s *api.Service) uint64 { return s.Revision },
 		Created:  func(s *api.Service) time.Time { return s.CreatedAt },
 		Same:     same,
@@ -60,36 +62,33 @@ var kind = sync.OnceValue(func() *managed.Kind[Model, api.Service, *Model] {
 			}
 			return nil
 		},
+		List: func(ctx context.Context, c *client.Client, _ string) ([]*api.Service, error) {
+			all, err := c.Services(ctx)
+			for _, s := range all {
+				s.Env = nil // it may be secret, and what is found is often turned into a configuration
+			}
+			return slices.DeleteFunc(all, func(s *api.Service) bool { return s.Source == api.SourceFile }), err
+		},
 		LooksAt: map[string][]string{"command": {"args"}, "isolation_fallbacks": {"isolation"}, "backoff_max": {"backoff_base"}},
-		InUse:   inUse, Secrets: secrets, Check: check, Plan: plan, Wait: rolledOut,
+		InUse:   inUse, Secrets: secrets, Check: check, Plan: plan, Wait: rolledOut, Track: trackSecrets,
+		Unready: func(_ context.Context, _ *client.Client, s *api.Service, _ string) (string, error) {
+			return progress(s), nil
+		},
 	}
 })
 
-// rolledOut returns once all instances run the service, or with the reason why the first that
-// tried did not.
-func rolledOut(ctx context.Context, c *client.Client, s *api.Service, _ string) error {
-	if s.Rollout == nil {
-		return nil
+// same compares what users write, as far as the API returns it, whoever has written it.
+func same(got, want *api.Service) bool {
+	x, y := *got.Redacted(), *want.Redacted()
+	if y.Bundle == "" || y.Bundle == api.BundleNone && x.Bundle == "" {
+		y.Bundle = x.Bundle
 	}
-	err := c.WaitRollout(ctx, s.Name, func(r *api.Rollout) { s.Rollout = r })
-	if errors.Is(err, context.DeadlineExceeded) {
-		return api.Errorf(api.CodeTimeout, "the time-out ended with %s; it goes on by itself", s.Rollout)
-	}
-	if err == nil || errors.Is(err, context.Canceled) { // then it goes on, as the next plan will say
-		s.Rollout = nil
-	}
-	return err
-}
-
-// same compares what users write, whoever did, as far as the API tells.
-func same(a, b *api.Service) bool {
-	x, y := *a.Redacted(), *b.Redacted()
 	x.Source, y.Source, x.SourceNode, y.SourceNode = "", "", "", ""
 	return x.Equal(&y)
 }
 
-// inUse refuses to remove a service with its instances, which the API would do: somebody
-// has declared them. Those that requests have made belong to the service.
+// inUse refuses to remove a service that still has declared instances or fleets, which the API
+// would remove with it. Instances that requests have made belong to the service.
 func inUse(ctx context.Context, c *client.Client, s *api.Service) error {
 	instances, err := c.Instances(ctx, client.InstanceQuery{Service: s.Name})
 	if err != nil {
@@ -174,7 +173,7 @@ const (
 
 func resourceSchema() schema.Schema {
 	all := attributes()
-	all["timeouts"] = managed.TimeoutsAttribute()
+	all["timeouts"], all["unready"] = managed.TimeoutsAttribute(), managed.UnreadyAttribute()
 	return schema.Schema{
 		MarkdownDescription: "A service: the template that instances and fleets are copies of. Destroying one that still has declared instances or fleets is refused. " +
 			"To replace one, replace these too: `terraform apply -replace=ten_service.web -replace=ten_instance.blue`.",
@@ -182,7 +181,7 @@ func resourceSchema() schema.Schema {
 	}
 }
 
-// attributes returns those that say what a service is.
+// attributes returns the attributes that describe a service.
 func attributes() map[string]schema.Attribute {
 	d := defaults()
 	all := map[string]schema.Attribute{
@@ -223,7 +222,7 @@ func attributes() map[string]schema.Attribute {
 		"restart": choice("When a program that ended is started again.", d.Restart, api.RestartPolicies()),
 		"max_restarts": number("How many restarts within `restart_window` are allowed; one more and the instance is failed. -1 allows none.",
 			d.MaxRestarts, int64validator.NoneOf(0)),
-		"cpu_shares":         amount("The share of CPU when that is short, 1 to 10000, 100 being usual; 1024 counts as one CPU when a node is chosen."),
+		"cpu_shares":         amount("Its weight when instances compete for the CPU, 1 to 10000. Left out, it weighs 100. Placement also reserves a value that is set: a node has 1024 for each CPU, times its `cpu_overcommit`."),
 		"cpu_limit":          amount("The most CPU that it gets, in percent of one. Left out: no limit."),
 		"pids_limit":         amount("How many processes and threads it may have. Left out: 512, and no limit at level `process`."),
 		"storage_quota_soft": yesNo("Whether `storage_quota` is measured and reported only.", false),
@@ -235,10 +234,12 @@ func attributes() map[string]schema.Attribute {
 		"spawn_on_request":   yesNo("Whether a request for an unknown id creates that instance.", false),
 		"max_instances":      number("How many instances it may have.", d.MaxInstances),
 		"placement":          placement.Attribute("Which nodes may run its instances, and which do so best. Left out: any node, spread over nodes."),
-		"on_disconnect": choice("What becomes of an instance on a node that is cut off: started elsewhere if it has no data, started elsewhere without its data, kept where it is, or stopped before it goes on as with replace.",
+		"on_disconnect": choice("What becomes of an instance on a node that is cut off: started elsewhere if it has a replica or no data, started elsewhere without its data, kept where it is, or stopped before it goes on as with replace.",
 			api.DisconnectReplace, api.OnDisconnects()),
 	}
-	all["rollout"] = rolloutAttribute()
+	all["writable"], all["port"] = writableAttribute(), portAttribute()
+	all["storage_replicas"] = amount("How many other servers keep a replica of each instance's data, up to 4. Left out: none.")
+	deployAttributes(all)
 	times(all, d)
 	return all
 }
@@ -247,22 +248,27 @@ func attributes() map[string]schema.Attribute {
 func times(all map[string]schema.Attribute, d *api.Service) {
 	all["health_interval"] = duration("The time between two health checks.", d.HealthInterval)
 	all["idle_timeout"] = duration("An instance without an open request for that long is put to sleep; `0s`: never.", d.IdleTimeout)
-	all["startup_timeout"] = duration("How long a start may take.", d.StartupTimeout)
+	all["startup_timeout"] = duration("How long a program may take until it accepts connections.", d.StartupTimeout)
 	all["request_timeout"] = duration("How long the first byte of an answer may take.", d.RequestTimeout)
 	all["stop_timeout"] = duration("The grace between SIGTERM and SIGKILL.", d.StopTimeout)
 	all["restart_window"] = duration("The window of `max_restarts`.", d.RestartWindow)
 	all["backoff_base"] = duration("The wait before the first restart; it doubles.", d.BackoffBase)
 	all["backoff_max"] = duration("The longest wait before a restart.", d.BackoffMax)
+	all["storage_replicate_every"] = units.Attribute(units.DurationType, "The time between two replicas of an instance that is awake. Left out: `5m`.", "")
 	all["memory_limit"] = size("The memory that an instance may use, such as `512MiB`; it also counts when a node is chosen. Left out: no limit.")
 	all["io_limit"] = size("What an instance may read, and write, from and to the disk a second. Left out: no limit.")
 	all["storage_quota"] = size("How large an instance's data may become; it also counts when a node is chosen. Left out: no limit.")
 	all["memory"] = size("Its memory" + microVM)
 }
 
-func rolloutAttribute() schema.Attribute {
-	return schema.StringAttribute{
-		Computed: true,
-		MarkdownDescription: "How far a change has reached the instances, while it has not reached all; null then. An apply waits for them, one first, then a tenth at a time, " +
-			"and fails with the first that does not work, which gets the former revision back. Until all run the service as it is here, a plan shows an update, which tries again.",
+func writableAttribute() schema.Attribute {
+	return schema.ListAttribute{
+		Optional: true, ElementType: types.StringType, Validators: []validator.List{listvalidator.NoNullValues()},
+		MarkdownDescription: "Folders below `workdir` that hold data, such as `media`. Each instance gets its own in its data directory, filled once from `workdir`.",
 	}
+}
+
+func portAttribute() schema.Attribute {
+	return amount("A fixed `PORT`, for a program whose clients connect to it directly. A node holds one instance with that port, of whichever service. " +
+		"Left out: a free port at each start.")
 }

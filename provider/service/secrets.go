@@ -2,82 +2,83 @@ package service
 
 import (
 	"context"
-	"maps"
+	"encoding/json"
 	"slices"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
-	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
+	"github.com/tenement-fleet/tenement/provider/internal/secretenv"
 )
 
-// planSecrets plans the names of the secret variables: one that comes or goes is a change,
-// and so is what somebody else made of them.
-func planSecrets(ctx context.Context, p managed.Planning[Model]) {
-	var given types.Map
-	p.Response.Diagnostics.Append(p.Request.Config.GetAttribute(ctx, path.Root("env_wo"), &given)...)
-	names := slices.Sorted(maps.Keys(managed.Map(given)))
-	if given.IsNull() && p.State != nil {
-		names = without(managed.Texts(p.State.SecretEnv), managed.Map(p.Plan.Env))
-	}
-	planned := managed.TextList(types.ListNull(types.StringType), names)
-	if given.IsUnknown() || given.IsNull() && len(names) > 0 && p.Plan.Env.IsUnknown() {
-		planned = types.ListUnknown(types.StringType)
-	}
-	p.Response.Diagnostics.Append(p.Response.Plan.SetAttribute(ctx, path.Root("secret_env"), planned)...)
-}
-
-// secrets adds env_wo to the environment. What the service has already stays, by its name
-// alone, until env_wo_version changes: an ephemeral value may be another one every time.
-func secrets(ctx context.Context, s managed.Secrets[api.Service]) diag.Diagnostics {
-	var given types.Map
-	var was, is types.Int64
-	diags := s.Config.GetAttribute(ctx, path.Root("env_wo"), &given)
-	diags.Append(s.Plan.GetAttribute(ctx, path.Root("env_wo_version"), &is)...)
+// secrets adds env_wo to the environment.
+func secrets(ctx context.Context, s managed.Secrets[api.Service]) (diags diag.Diagnostics) {
 	var has []string
 	if s.Current != nil {
-		diags.Append(s.State.GetAttribute(ctx, path.Root("env_wo_version"), &was)...)
 		has = s.Current.SecretEnv
 	}
-	if given.IsNull() {
-		s.To.SecretEnv = without(has, s.To.Env)
+	s.To.Env, s.To.SecretEnv, diags = secretenv.Add(ctx, s, s.To.Env, has)
+	return diags
+}
+
+func check(_ context.Context, m *Model) diag.Diagnostics { return secretenv.Check(m.Env, m.EnvWO) }
+
+// rotation is in the private state after a change of env_wo_version, while its values hold.
+type rotation struct {
+	Program  uint64 `json:"program"`  // the first revision with the new values
+	Index    uint64 `json:"index"`    // of the write
+	Former   *int64 `json:"former"`   // env_wo_version before the write
+	Promoted bool   `json:"promoted"` // the rollout of the values has ended
+}
+
+const rotationKey = "rotation"
+
+// trackSecrets gives the state its former env_wo_version once the former values hold again: the
+// rollout has gone back, or somebody has rolled back since. Nothing else would show that in a plan.
+func trackSecrets(ctx context.Context, c *client.Client, before, m *Model, s *api.Service, private managed.Private) diag.Diagnostics {
+	text, diags := private.GetKey(ctx, rotationKey)
+	var r rotation
+	switch noted := json.Unmarshal(text, &r) == nil; {
+	case before != nil && noted && !r.Promoted:
+		r.Program, r.Index = s.Program(), s.Revision
+	case before != nil && !before.EnvWOVersion.Equal(m.EnvWOVersion):
+		r = rotation{Program: s.Program(), Index: s.Revision, Former: before.EnvWOVersion.ValueInt64Pointer()}
+	case !noted, before != nil, s.Revision < r.Index: // the last: this server lags
 		return diags
 	}
-	values := managed.Map(given)
-	s.To.SecretEnv = slices.Sorted(maps.Keys(values))
-	for name, value := range values {
-		if slices.Contains(has, name) && was.Equal(is) {
-			continue
-		}
-		if s.To.Env == nil {
-			s.To.Env = map[string]string{}
-		}
-		s.To.Env[name] = value
+	undone, err := r.undone(ctx, c, s)
+	if err != nil && ctx.Err() == nil {
+		diags.AddWarning("Cannot tell whether service "+s.Name+" still has the values of env_wo", err.Error())
 	}
-	return diags
+	r.Promoted = r.Promoted || s.Rollout == nil
+	text, _ = json.Marshal(r) // plain values
+	if undone {
+		text, m.EnvWOVersion = nil, types.Int64PointerValue(r.Former)
+	}
+	return append(diags, private.SetKey(ctx, rotationKey, text)...)
 }
 
-// without returns the names that no plain variable has.
-func without(names []string, plain map[string]string) []string {
-	var left []string
-	for _, name := range names {
-		if _, ok := plain[name]; !ok {
-			left = append(left, name)
+// undone reports whether the service has lost the values. A deploy inherits the values of the
+// revision before it, so only the history shows a rollback that a deploy has followed.
+func (r rotation) undone(ctx context.Context, c *client.Client, s *api.Service) (bool, error) {
+	older := func(program uint64) bool { return program != r.Program && program <= r.Index }
+	switch {
+	case s.Program() == r.Program:
+		return false, nil
+	case !r.Promoted || older(s.Program()):
+		return true, nil
+	}
+	h, err := c.History(ctx, s.Name)
+	if err != nil {
+		return false, err
+	}
+	for _, e := range slices.Backward(h.Entries) {
+		if e.Kind == api.HistoryRollback && e.Index > r.Index {
+			return older(e.Revision), nil
 		}
 	}
-	return left
-}
-
-// check refuses a variable that is both plain and secret.
-func check(_ context.Context, m *Model) diag.Diagnostics {
-	var diags diag.Diagnostics
-	plain := managed.Map(m.Env)
-	for _, name := range slices.Sorted(maps.Keys(managed.Map(m.EnvWO))) {
-		if _, twice := plain[name]; twice {
-			diags.AddAttributeError(path.Root("env_wo").AtMapKey(name), "Variable set twice", name+" is in env and in env_wo: keep one of the two.")
-		}
-	}
-	return diags
+	return false, nil
 }

@@ -86,7 +86,7 @@ func kind() *managed.Kind[Model, api.Token, *Model] {
 			return x.Equal(&y)
 		},
 		Secrets: secrets, Plan: plan,
-		List: func(ctx context.Context, c *client.Client, _ managed.Filter) ([]*api.Token, error) {
+		List: func(ctx context.Context, c *client.Client, _ string) ([]*api.Token, error) {
 			return c.Tokens(ctx)
 		},
 	}
@@ -125,14 +125,15 @@ func remove(ctx context.Context, c *client.Client, t *api.Token, ifMatch *uint64
 	return c.DeleteToken(ctx, t.ID)
 }
 
-// validate checks what is written: the id and the hash are the secret's.
+// validate checks the fields that users write. The id and the hash come from the secret.
 func validate(t *api.Token) error {
 	probe := *t
 	probe.ID, probe.SHA256 = "000000000000", make([]byte, 32)
 	return probe.Validate()
 }
 
-// secrets takes the id and the hash of a new token from its secret, which goes no further.
+// secrets takes the id and the hash of a new token from its secret, and sends no more of the
+// secret.
 func secrets(ctx context.Context, s managed.Secrets[api.Token]) diag.Diagnostics {
 	if s.Current != nil {
 		return nil // another secret is another token
@@ -150,7 +151,7 @@ func secrets(ctx context.Context, s managed.Secrets[api.Token]) diag.Diagnostics
 	return diags
 }
 
-// plan refuses to create a token without a secret, and warns of one that is of no use any more.
+// plan refuses to create a token without a secret, and warns of a token that has expired.
 func plan(ctx context.Context, p managed.Planning[Model]) {
 	if p.State == nil {
 		var secret types.String

@@ -14,11 +14,11 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// addressShare is how much of all connections one address may have: so much that the visitors
-// behind one proxy or router do not notice, and so little that one address never has them all.
+// addressShare is the part of all connections that one address may have: a quarter. The visitors behind
+// one proxy or router hardly need more, and no address can take all.
 const addressShare = 4
 
-// warnEvery is how often a thing that strangers can cause is logged.
+// warnEvery is how often the same warning, which strangers can cause, is logged.
 const warnEvery = 10 * time.Second
 
 // Why a connection is refused.
@@ -34,20 +34,20 @@ type BoundConfig struct {
 	// proxy all.
 	Connections    int
 	TrustedProxies []netip.Prefix
-	// Descriptors is how many file descriptors visitors leave to the rest of the process: a
-	// connection whose number is this or higher is refused, for the kernel hands out the lowest
-	// that is free.
+	// Descriptors is how many file descriptors there may be when a connection is accepted; the rest
+	// is left to the process. A connection whose descriptor is this number or higher is refused. That
+	// works because the kernel hands out the lowest free number.
 	Descriptors int
 	Logger      *slog.Logger // slog.Default when nil
 }
 
-// Bound is how many connections visitors may have, over all ports that share it. A request
-// over HTTP/2 counts as one, for it costs as much. It is a collector of its own metrics.
+// Bound bounds the connections of visitors over all ports that share it. A request over HTTP/2 counts
+// as a connection, because it costs as much. A Bound is a collector of its own metrics.
 type Bound struct {
 	cfg   BoundConfig
 	share int64
 	open  atomic.Int64
-	// accepted counts connections, refused ones too.
+	// accepted counts connections, also those that were refused then.
 	accepted atomic.Int64
 
 	mu     sync.Mutex
@@ -105,18 +105,17 @@ func (b *Bound) Collect(ch chan<- prometheus.Metric) {
 	b.gauge.Collect(ch)
 }
 
-// Accepted returns how many connections have been accepted, those included that were refused then.
+// Accepted returns how many connections have been accepted, also those that were refused then.
 func (b *Bound) Accepted() int64 { return b.accepted.Load() }
 
-// admit finds a place for a new connection, whose descriptor has the number. Its error is one of
-// those above.
+// admit finds a place for a new connection with the given descriptor. The error is one of those above.
 func (b *Bound) admit(remote net.Addr, number int) (*place, error) {
 	if b.cfg.Descriptors > 0 && number >= b.cfg.Descriptors {
 		return nil, errDescriptors
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	addr, trusted := b.who(remote)
+	addr, trusted := b.addressOf(remote)
 	g := b.guests[addr]
 	if g == nil {
 		g = &guest{addr: addr, trusted: trusted}
@@ -150,8 +149,8 @@ func (b *Bound) give(g *guest) {
 	g.open.Add(-1)
 }
 
-// complain tells the operator that there was no room, and what may be done about it.
-func (b *Bound) complain(reason error, remote string) {
+// noteRefused counts a refused connection, and tells the operator why and what to do about it.
+func (b *Bound) noteRefused(reason error, remote string) {
 	b.refused.WithLabelValues(reason.Error()).Inc()
 	if !b.warnings[reason].Allow() {
 		return
@@ -167,22 +166,22 @@ func (b *Bound) complain(reason error, remote string) {
 	}
 }
 
-// failed tells that accepting has failed.
-func (b *Bound) failed(err error, retryIn time.Duration) {
+// noteFailure counts and logs that accepting has failed.
+func (b *Bound) noteFailure(err error, retryIn time.Duration) {
 	b.failures.Inc()
 	if b.warnings[nil].Allow() {
 		b.cfg.Logger.Error("connections can't be accepted, trying again", "error", err, "retry_in", retryIn)
 	}
 }
 
-// place is what a connection counts as.
+// place is a connection's place in its Bound.
 type place struct {
 	bound *Bound
 	guest *guest
 	left  atomic.Bool
 }
 
-// another counts a request over HTTP/2, until done is called, or returns why there is no room.
+// another counts a request over HTTP/2 until done is called. It fails if there is no room.
 func (p *place) another() (done func(), err error) {
 	if err := p.bound.take(p.guest); err != nil {
 		return nil, err
@@ -204,8 +203,9 @@ func (p *place) leave() {
 	}
 }
 
-// who returns by what a client is counted: an IPv6 one by its /64, the least that one is given.
-func (b *Bound) who(remote net.Addr) (addr netip.Addr, trusted bool) {
+// addressOf returns the address by which a client counts. For IPv6 that is its /64, the smallest network
+// that a client is given.
+func (b *Bound) addressOf(remote net.Addr) (addr netip.Addr, trusted bool) {
 	tcp, ok := remote.(*net.TCPAddr)
 	if !ok {
 		return addr, false

@@ -2,7 +2,6 @@ package front
 
 import (
 	"bufio"
-	"bytes"
 	"fmt"
 	"io"
 	"log/slog"
@@ -10,6 +9,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -119,10 +119,14 @@ func TestDescriptorsAreKept(t *testing.T) {
 // TestBound: an address has its share, a trusted proxy what there is, and connections on which
 // nothing happens go first.
 func TestBound(t *testing.T) {
-	var log bytes.Buffer
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
 	bound := NewBound(BoundConfig{
 		Connections: 8, TrustedProxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.9/32")},
-		Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	hold, held := make(chan struct{}), make(chan struct{})
 	s, _ := start(t, listen(t), Config{Bound: bound, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -174,8 +178,9 @@ tenement_connections 8
 `), "tenement_connections"); err != nil {
 		t.Error(err)
 	}
-	if n := strings.Count(log.String(), "\n"); n != 2 || !strings.Contains(log.String(), "trusted_proxies") || !strings.Contains(log.String(), "max_connections") {
-		t.Errorf("log: %s", log.String())
+	said, err := os.ReadFile(log.Name())
+	if n := strings.Count(string(said), "\n"); n != 2 || !strings.Contains(string(said), "trusted_proxies") || !strings.Contains(string(said), "max_connections") {
+		t.Errorf("log: %s, %v", said, err)
 	}
 }
 

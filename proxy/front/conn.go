@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// tcpConn is a TCP connection that counts and that watches what it reads. It keeps the methods
-// by which the kernel can copy between two sockets.
+// tcpConn is a TCP connection with a place in a Bound, which watches what is read. It keeps the methods
+// of net.TCPConn by which the kernel can copy between two sockets.
 type tcpConn struct {
 	*net.TCPConn
 	watch lengthWatch
@@ -24,8 +24,8 @@ func (c *tcpConn) Read(p []byte) (int, error) {
 	n, err := c.TCPConn.Read(p)
 	c.watch.see(p[:n])
 	if len(p) == 1 && errors.Is(err, io.EOF) {
-		// So little is asked for by net/http alone, while a request is answered, to notice that
-		// its client has gone.
+		// Only net/http reads a single byte: while a request is answered, to notice that its client
+		// has gone.
 		return 0, c.half.wait(c.TCPConn)
 	}
 	return n, err
@@ -33,8 +33,8 @@ func (c *tcpConn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *tcpConn) Write(p []byte) (int, error) {
-	if c.half.state.Load() != answered {
-		c.half.answer(p)
+	if c.half.state.Load() != answerBegun {
+		c.half.noteAnswer(p)
 	}
 	return c.TCPConn.Write(p)
 }
@@ -45,7 +45,7 @@ func (c *tcpConn) Close() error {
 	return c.TCPConn.Close()
 }
 
-// conn is any other connection that watches what it reads.
+// conn is any other connection. It also watches what is read.
 type conn struct {
 	net.Conn
 	watch lengthWatch
@@ -60,7 +60,7 @@ func (c *conn) Read(p []byte) (int, error) {
 
 type connKey struct{}
 
-// connContext hangs a connection on the context of its requests.
+// connContext puts a connection into the context of its requests.
 func connContext(ctx context.Context, nc net.Conn) context.Context {
 	if over, ok := nc.(interface{ NetConn() net.Conn }); ok { // TLS
 		nc = over.NetConn()
@@ -68,8 +68,8 @@ func connContext(ctx context.Context, nc net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, nc)
 }
 
-// SawContentLength reports whether the connection of the request with this context may
-// have carried a Content-Length field so far. Where nobody watched, it may have.
+// SawContentLength reports whether the connection of the request with this context may have carried a
+// Content-Length field so far. It returns true if the connection was not watched.
 func SawContentLength(ctx context.Context) bool {
 	switch c := ctx.Value(connKey{}).(type) {
 	case *tcpConn:
@@ -81,43 +81,41 @@ func SawContentLength(ctx context.Context) bool {
 	}
 }
 
-// halfClosed finds out what it means that a client says no more while it waits for an answer.
-// It has gone, nearly always, and the program should hear so; but a client may also close its
-// sending side once its request is out, as nc -N does, and wait. To TCP both look the same until
-// something is sent. So such a client gets a moment to be answered, and then a 100 Continue,
-// which every client of HTTP/1.1 has to take at any time (RFC 9110, 15.2): one that has gone
-// resets the connection.
+// halfClosed finds out whether a client that has closed its sending side still waits for the answer.
+// Nearly always it has gone, and the program should learn that. But a client may also close its sending
+// side after the request, as nc -N does. To TCP both look the same until something is sent. So after a
+// moment without an answer the client gets a 100 Continue, which every client of HTTP/1.1 must accept at
+// any time (RFC 9110, 15.2). One that has gone resets the connection.
 type halfClosed struct {
 	state atomic.Int32
-	mu    sync.Mutex // held while something is sent that may be the first of an answer
+	mu    sync.Mutex // held while the first bytes of an answer may be sent
 }
 
-// What is known of the answer to the present request. A connection is asked before its first
-// request and again after each answer, not by the handler: net/http looks for the client's end
-// before it calls that.
+// The states of the answer to the present request. The state is set to noAnswer before the first request
+// and after each answer, not by the handler: net/http looks for the client's end before it calls that.
 const (
-	asked    = iota // there is none yet
-	askedOld        // there is none yet, and the client is one of HTTP/1.0
-	answered        // it has begun
+	noAnswer    = iota // it has not begun
+	noAnswerOld        // it has not begun, and the client speaks HTTP/1.0
+	answerBegun
 )
 
-// patience is how long a client that says no more waits before it is asked whether it is there.
+// patience is how long a half-closed connection is left without an answer before the 100 Continue.
 const patience = time.Second
 
 const stillThere = "HTTP/1.1 100 Continue\r\n\r\n"
 
-// answer notes that an answer begins with p, unless it is an informational one.
-func (h *halfClosed) answer(p []byte) {
+// noteAnswer notes that an answer begins with p, unless that is an informational response.
+func (h *halfClosed) noteAnswer(p []byte) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	const informational = "HTTP/1.1 1"
 	if len(p) < len(informational) || string(p[:len(informational)]) != informational {
-		h.state.Store(answered)
+		h.state.Store(answerBegun)
 	}
 }
 
-// wait returns an error once the client has gone, or the deadline for reading is over: then the
-// answer is complete.
+// wait returns an error once the client has gone. It also returns one when the deadline for reading is
+// over, which means that the answer is complete.
 func (h *halfClosed) wait(nc *net.TCPConn) error {
 	raw, err := nc.SyscallConn()
 	if err != nil {
@@ -126,12 +124,12 @@ func (h *halfClosed) wait(nc *net.TCPConn) error {
 	timer := time.AfterFunc(patience, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.state.Load() == asked {
+		if h.state.Load() == noAnswer {
 			_, _ = nc.Write([]byte(stillThere)) // a failure ends the wait
 			return
 		}
-		// It can't be asked, in HTTP/1.0 or within an answer, and is taken for gone.
-		_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails on a closed connection only
+		// In HTTP/1.0, or within an answer, a 100 Continue is impossible: the client counts as gone.
+		_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection
 	})
 	defer timer.Stop()
 	if err := raw.Read(broken); err != nil {

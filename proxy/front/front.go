@@ -1,9 +1,9 @@
-// Package front is the node's public port: it accepts connections and serves HTTP/1.1
-// and HTTP/2 on them within limits, and it hands the port over to a successor without
-// failing a request.
+// Package front is the node's public port. It accepts connections, serves HTTP/1.1 and HTTP/2 on them
+// within limits, and hands the port over to a successor without failing a request.
 package front
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -20,12 +20,12 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// The limits that are no choice.
+// The limits that are not configurable.
 const (
 	maxHeaderBytes = 32 << 10
 	maxStreams     = 100
 	maxFrameSize   = 16384
-	// pingAfter is how long an HTTP/2 client may be silent before it is asked for life.
+	// pingAfter is how long an HTTP/2 client may be silent before it is sent a ping.
 	pingAfter = 30 * time.Second
 )
 
@@ -48,12 +48,12 @@ type Config struct {
 	// request on a connection.
 	ReadHeaderTimeout time.Duration
 	IdleTimeout       time.Duration
-	// StallTimeout bounds how long a client takes nothing of an answer that it is sent.
+	// StallTimeout bounds how long a client may take nothing of its answer.
 	StallTimeout time.Duration
 	// Bound is shared by the ports of a process; nil bounds nothing.
 	Bound *Bound
-	// Grace is how long a drain lets connections tell their clients, with the next
-	// response, that they close.
+	// Grace is how long a drain keeps idle connections open, so that their clients can learn from the
+	// next response that they close.
 	Grace time.Duration
 }
 
@@ -66,7 +66,7 @@ type Server struct {
 	bound *Bound
 	inner http.Handler
 
-	shedding *rate.Limiter // how often idle connections are closed
+	shedding *rate.Limiter // bounds how often idle connections are closed
 
 	draining atomic.Bool
 	active   atomic.Int64  // handlers running, those of upgraded connections included
@@ -88,8 +88,8 @@ func New(cfg Config) *Server {
 		cfg.Bound = NewBound(BoundConfig{Logger: cfg.Logger})
 	}
 	s := &Server{
-		tls: cfg.TLS != nil, inner: cfg.Handler, grace: orDefault(cfg.Grace, DefaultGrace),
-		stall: orDefault(cfg.StallTimeout, DefaultStallTimeout), bound: cfg.Bound,
+		tls: cfg.TLS != nil, inner: cfg.Handler, grace: cmp.Or(cfg.Grace, DefaultGrace),
+		stall: cmp.Or(cfg.StallTimeout, DefaultStallTimeout), bound: cfg.Bound,
 		shedding: rate.NewLimiter(rate.Every(time.Second), 1),
 		quiet:    make(chan struct{}, 1), gone: make(chan struct{}, 1), listeners: make(map[*listener]struct{}),
 	}
@@ -101,8 +101,8 @@ func New(cfg Config) *Server {
 		Handler:           s,
 		TLSConfig:         cfg.TLS,
 		Protocols:         &protocols,
-		ReadHeaderTimeout: orDefault(cfg.ReadHeaderTimeout, DefaultReadHeaderTimeout),
-		IdleTimeout:       orDefault(cfg.IdleTimeout, DefaultIdleTimeout),
+		ReadHeaderTimeout: cmp.Or(cfg.ReadHeaderTimeout, DefaultReadHeaderTimeout),
+		IdleTimeout:       cmp.Or(cfg.IdleTimeout, DefaultIdleTimeout),
 		MaxHeaderBytes:    maxHeaderBytes,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrameSize, SendPingTimeout: pingAfter,
@@ -110,22 +110,14 @@ func New(cfg Config) *Server {
 		ErrorLog:    slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelDebug),
 		ConnContext: connContext,
 		ConnState:   s.track,
-		// OPTIONS * is the program's to answer, like any request.
+		// The program answers OPTIONS *, like any request.
 		DisableGeneralOptionsHandler: true,
 	}
 	return s
 }
 
-func orDefault(d, fallback time.Duration) time.Duration {
-	if d <= 0 {
-		return fallback
-	}
-	return d
-}
-
-// Serve accepts connections from ln until Drain or Close, and returns nil then. It
-// never closes ln before Close, so that connections that arrive after a drain wait in
-// its backlog for a successor that shares it.
+// Serve accepts connections from ln until Drain or Close, and returns nil then. Only Close closes ln:
+// connections that arrive after a drain wait in its backlog for a successor that shares it.
 func (s *Server) Serve(ln net.Listener) error {
 	l := newListener(ln, s)
 	if !s.add(l) {
@@ -163,7 +155,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}()
 	if s.draining.Load() {
-		w.Header().Set("Connection", "close") // HTTP/2 says GOAWAY for it
+		w.Header().Set("Connection", "close") // net/http sends GOAWAY for it in HTTP/2
 	}
 	c, _ := r.Context().Value(connKey{}).(*tcpConn)
 	if r.ProtoMajor == 2 {
@@ -171,18 +163,18 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if c != nil && r.ProtoMinor == 0 {
-		c.half.state.Store(askedOld)
+		c.half.state.Store(noAnswerOld)
 	}
 	s.inner.ServeHTTP(w, r)
 }
 
-// serveHTTP2 bounds what the connection does not: how many requests there are, and how long
-// their clients take nothing.
+// serveHTTP2 bounds the number of requests, and how long their clients may take nothing. In HTTP/2 the
+// limits of the connection do not bound either.
 func (s *Server) serveHTTP2(w http.ResponseWriter, r *http.Request, c *tcpConn) {
 	if c != nil {
 		done, err := c.place.another()
 		if err != nil {
-			s.bound.complain(err, r.RemoteAddr)
+			s.bound.noteRefused(err, r.RemoteAddr)
 			w.Header().Set("Retry-After", "5")
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
@@ -203,7 +195,7 @@ func (s *Server) shed() {
 	s.http.SetKeepAlivesEnabled(true)
 }
 
-// track counts connections, and notes on them that an answer is complete.
+// track counts connections, and notes when a connection's answer is complete.
 func (s *Server) track(nc net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
@@ -214,7 +206,7 @@ func (s *Server) track(nc net.Conn, state http.ConnState) {
 		}
 	case http.StateIdle:
 		if c, ok := nc.(*tcpConn); ok {
-			c.half.state.Store(asked)
+			c.half.state.Store(noAnswer)
 		}
 	case http.StateActive:
 	}
@@ -227,10 +219,9 @@ func signal(ch chan struct{}) {
 	}
 }
 
-// Drain hands the port over: it stops accepting, lets every request that was accepted
-// finish, tells clients on their next response that the connection closes, and then
-// closes the connections on which nothing happens. It returns when nothing is left, or
-// with an error when ctx ends before; Close cuts off what is left then.
+// Drain prepares the port for a successor. It stops accepting, lets accepted requests finish, tells
+// clients with their next response that the connection closes, and then closes idle connections. It
+// returns when no connection is left, or with an error when ctx ends before. Close then ends the rest.
 func (s *Server) Drain(ctx context.Context) error {
 	s.mu.Lock()
 	s.draining.Store(true)
@@ -239,16 +230,15 @@ func (s *Server) Drain(ctx context.Context) error {
 	for _, l := range listeners {
 		l.stop()
 		select {
-		case <-l.ended: // or the last connection that was accepted might not be counted yet
+		case <-l.ended: // otherwise the last accepted connection might not be counted yet
 		case <-ctx.Done():
 		}
 	}
-	grace := time.NewTimer(s.grace)
-	defer grace.Stop()
+	grace := time.After(s.grace)
 	for waiting := true; waiting && s.conns.Load() > 0; {
 		select {
 		case <-s.gone:
-		case <-grace.C:
+		case <-grace:
 			waiting = false
 		case <-ctx.Done():
 			waiting = false
@@ -267,8 +257,7 @@ func (s *Server) Drain(ctx context.Context) error {
 	return nil
 }
 
-// Close cuts off every connection but upgraded ones, which belong to the handler, and
-// closes the listeners.
+// Close closes the listeners and all connections but upgraded ones, which belong to the handler.
 func (s *Server) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,21 +5,20 @@ import (
 	"sync/atomic"
 )
 
-// lengthWatch remembers whether "content-length" ever went by. A request that has both
-// that and Transfer-Encoding must end its connection (RFC 9112, 6.1), but net/http
-// drops the field without a word. Once seen is seen for good: which request it belonged
-// to can't be told from here, and a connection closed in vain costs less than one that
-// is kept in error.
+// lengthWatch remembers whether "content-length" was ever read from a connection. A request with both
+// that field and Transfer-Encoding must end its connection (RFC 9112, 6.1), but net/http drops the field
+// silently. It can't be told here which request the field belonged to, so seen stays set: closing a
+// connection in vain costs less than keeping one in error.
 type lengthWatch struct {
 	seen atomic.Bool
-	tail [len(lengthName) - 1]byte // the last bytes of what went by before
+	tail [len(lengthName) - 1]byte // the last bytes that were read before
 	have int
 }
 
 const lengthName = "content-length"
 
-// dashAt is the place of the dash in lengthName: dashes are rare, so that looking for
-// them first makes looking cheap.
+// dashAt is the index of the dash in lengthName. Dashes are rare, so that searching for them first is
+// cheap.
 const dashAt = len("content")
 
 // see looks at bytes that were read. Reads of one connection don't overlap.

@@ -17,8 +17,8 @@ const (
 	maxRest = time.Second
 )
 
-// listener is a listener that can stop accepting without being closed, and that nothing else
-// stops: whatever keeps it from accepting passes, such as a shortage of descriptors or memory.
+// listener is a listener that can stop accepting without being closed. It goes on after errors, because
+// their causes pass, such as a shortage of descriptors or memory.
 type listener struct {
 	net.Listener
 	server  *Server
@@ -30,7 +30,7 @@ type listener struct {
 
 func newListener(ln net.Listener, s *Server) *listener {
 	l := &listener{Listener: ln, server: s, quit: make(chan struct{}), ended: make(chan struct{})}
-	// From then on Accept returns errStopped, the call under way included.
+	// After stop, Accept returns errStopped, also from a call under way.
 	l.stop = sync.OnceFunc(func() {
 		l.stopped.Store(true)
 		close(l.quit)
@@ -54,7 +54,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		case errors.Is(err, net.ErrClosed):
 			return nil, err
 		default:
-			l.server.bound.failed(err, rest)
+			l.server.bound.noteFailure(err, rest)
 			select {
 			case <-time.After(rest):
 			case <-l.quit:
@@ -65,10 +65,10 @@ func (l *listener) Accept() (net.Conn, error) {
 	return nil, errStopped
 }
 
-// admit returns a new connection as it is served, or closes it if there are too many.
+// admit wraps a new connection, or closes it and returns nil if there are too many.
 func (l *listener) admit(nc net.Conn) net.Conn {
 	tcp, ok := nc.(*net.TCPConn)
-	if !ok { // passed on by a process that has admitted it
+	if !ok { // passed on by another process, which has admitted it
 		return &conn{Conn: nc}
 	}
 	number, bound := prepare(tcp, l.server.stall), l.server.bound
@@ -79,19 +79,19 @@ func (l *listener) admit(nc net.Conn) net.Conn {
 		p, err = bound.admit(tcp.RemoteAddr(), number)
 	}
 	if err != nil {
-		bound.complain(err, tcp.RemoteAddr().String())
-		_ = tcp.Close() // nothing is said on it: that would need room, too
+		bound.noteRefused(err, tcp.RemoteAddr().String())
+		_ = tcp.Close() // without an answer, which would need room too
 		return nil
 	}
 	return &tcpConn{TCPConn: tcp, place: p}
 }
 
-// Close implements net.Listener. http.Server calls it when it stops accepting, but the
-// listener is closed by Server.Close alone.
+// Close implements net.Listener and does nothing. http.Server calls it when it stops accepting, but only
+// Server.Close closes the listener.
 func (l *listener) Close() error { return nil }
 
 func (l *listener) setDeadline(t time.Time) {
 	if d, ok := l.Listener.(interface{ SetDeadline(time.Time) error }); ok {
-		_ = d.SetDeadline(t) // fails on a closed listener only
+		_ = d.SetDeadline(t) // fails only on a closed listener
 	}
 }

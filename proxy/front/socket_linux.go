@@ -7,10 +7,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// prepare has the kernel end a connection whose client takes nothing of what it is sent for so
-// long: its window stays closed, or nothing is acknowledged. Unlike a deadline for each write that
-// costs nothing, holds for tunnels too, and does not mind who is sent nothing. It returns the
-// number of the connection's descriptor; 0 when it is closed already, which its reader will find.
+// prepare makes the kernel end a connection whose client takes nothing of what it is sent for the time
+// stall: its window stays closed, or it acknowledges nothing. Unlike a deadline for each write this costs
+// nothing, holds for tunnels too, and does not concern clients that are sent nothing. prepare returns the
+// connection's descriptor; 0 if the connection is closed already, which its reader will find.
 func prepare(nc *net.TCPConn, stall time.Duration) (number int) {
 	raw, err := nc.SyscallConn()
 	if err != nil {

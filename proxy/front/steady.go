@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// steady is a response over HTTP/2 whose client has to take some of it within limit whenever
-// there is some: the connection may be in order while one stream's window stays closed. A stream
-// on which nothing is sent may last.
+// steady is a response over HTTP/2 whose client must take something within limit while there is something
+// to send. The limits of the connection are not enough, because one stream's window may stay closed while
+// the others flow. A stream on which nothing is sent may last.
 type steady struct {
 	http.ResponseWriter
 	control *http.ResponseController
@@ -19,7 +19,7 @@ func newSteady(w http.ResponseWriter, limit time.Duration) *steady {
 	return &steady{ResponseWriter: w, control: http.NewResponseController(w), limit: limit}
 }
 
-// watch ends the stream unless the timer that it returns is stopped in time.
+// watch ends the stream after limit unless the returned timer is stopped before.
 func (s *steady) watch() *time.Timer {
 	if s.timer == nil {
 		s.timer = time.AfterFunc(s.limit, func() { _ = s.control.SetWriteDeadline(time.Unix(1, 0)) }) // HTTP/2 has deadlines
@@ -47,5 +47,5 @@ func (s *steady) FlushError() error {
 // Unwrap is for [http.ResponseController].
 func (s *steady) Unwrap() http.ResponseWriter { return s.ResponseWriter }
 
-// finish bounds what is sent after the handler has returned.
+// finish bounds how long the rest is sent after the handler has returned.
 func (s *steady) finish() { _ = s.control.SetWriteDeadline(time.Now().Add(s.limit)) } // likewise

@@ -8,18 +8,18 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Backend is one run of an instance behind one endpoint: it lives from the gate's
-// opening to its closing. What the proxy keeps for it, its pooled connections, hangs
-// on it and goes with it.
+// Backend is one run of an instance at one endpoint. It lives from the gate's opening to its closing. The
+// proxy attaches its pooled connections to it, which are closed with it.
 type Backend struct {
 	Endpoint api.Endpoint
-	// Peer is the node behind the endpoint, when that is another one; then the backend
-	// lives from the node's coming up to its going down.
+	// Peer is the node at the endpoint, if that is another one. Then the backend lives for as long as
+	// the node is up.
 	Peer *Peer
 
 	// Moved counts the pieces of bodies that have gone to the program and come from it.
 	Moved atomic.Uint64
 
+	tally    atomic.Pointer[tally] // nil: its answers are not counted
 	attached attachment
 	retired  chan struct{}
 }
@@ -28,14 +28,14 @@ func newBackend(ep api.Endpoint) *Backend {
 	return &Backend{Endpoint: ep, retired: make(chan struct{})}
 }
 
-// Attached returns what hangs on the backend, made by open the first time. It is
-// closed when the backend retires.
+// Attached returns the value that is attached to the backend. open makes it the first time; it is closed
+// when the backend retires.
 func (b *Backend) Attached(open func(api.Endpoint) io.Closer) io.Closer {
 	return b.attached.get(func() io.Closer { return open(b.Endpoint) })
 }
 
-// Retired is closed when the gate has closed: the endpoint may no longer be used for
-// new requests.
+// Retired returns a channel that is closed when the gate closes. New requests must not use the endpoint
+// then.
 func (b *Backend) Retired() <-chan struct{} { return b.retired }
 
 func (b *Backend) close() {
@@ -62,7 +62,7 @@ func (a *attachment) get(open func() io.Closer) io.Closer {
 	v := open()
 	a.value.Store(&v)
 	if a.closed {
-		_ = v.Close() // born closed: its owner is gone, late users find it so
+		_ = v.Close() // the owner is gone: late users get a closed value
 	}
 	return v
 }

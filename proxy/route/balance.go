@@ -8,13 +8,13 @@ import (
 // window is the number of consecutive choices over which every backend gets its share.
 const window = 100
 
-// stride spreads the lanes of one round: coprime to window and near its golden
-// section, so that neighbouring lanes are far apart in time.
+// stride spreads the lanes of one round. It is coprime to window, and near its golden section, so that
+// neighbouring lanes are far apart in time.
 const stride = 61
 
-// balancer spreads choices over weighted groups so that of ANY 100 consecutive
-// choices each target gets its exact share, give or take one, and in the long run its
-// share exactly. It is immutable; DESIGN.md has the proof.
+// balancer spreads choices over weighted groups. Of ANY 100 consecutive choices each group gets its share,
+// give or take one, and in the long run exactly its share. A balancer is immutable. DESIGN.md has the
+// proof.
 //
 // The groups lie one after the other on a line of 100 × total positions, each as long
 // as 100 × its weight. The line is cut into 100 lanes of total positions. One round of
@@ -44,9 +44,9 @@ func newBalancer(version uint64, groups []*group, weights []uint64) *balancer {
 	return b
 }
 
-// longestStep returns the largest move of the offset that keeps the ±1: no larger than
-// the part by which any target's share differs from a whole number of lanes, and
-// coprime to the period so that every offset has its turn.
+// longestStep returns the largest move of the offset that keeps the ±1. It is no larger than the part by
+// which any group's share differs from a whole number of lanes. It is coprime to the period, so that every
+// offset has its turn.
 func longestStep(sums []uint64, total uint64) uint64 {
 	limit := total
 	prev := uint64(0)

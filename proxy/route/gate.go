@@ -8,17 +8,23 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Open lets requests flow to the instance at ep. Opening an open gate again at the same
-// endpoint changes nothing; at another one, the connections to the old one are dropped.
+// Open lets requests flow to the instance at ep. It changes nothing if the gate is open at the same
+// endpoint; if it is open at another one, the connections there are dropped.
 func (r *Router) Open(ref api.Ref, ep api.Endpoint) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	t := r.target(ref)
+	r.open(r.target(ref), ep, nil)
+}
+
+func (r *Router) open(t *Target, ep api.Endpoint, counts *tally) {
 	if b := t.backend.Load(); b != nil && b.Endpoint == ep {
+		b.tally.Store(counts)
 		return
 	}
+	b := newBackend(ep)
+	b.tally.Store(counts)
 	t.ended.Store(r.since(r.now())) // the idle time starts now
-	if old := t.backend.Swap(newBackend(ep)); old != nil {
+	if old := t.backend.Swap(b); old != nil {
 		old.close()
 	}
 	t.setState(Open)
@@ -27,12 +33,11 @@ func (r *Router) Open(ref api.Ref, ep api.Endpoint) {
 // Sleep closes the gate: the next request wakes the instance.
 func (r *Router) Sleep(ref api.Ref) { r.shut(ref, Asleep) }
 
-// Down closes the gate of an instance that can't serve for now: requests for it wait,
-// weighted traffic steps past it.
+// Down closes the gate of an instance that can't serve for now: its own requests wait, weighted
+// traffic goes elsewhere.
 func (r *Router) Down(ref api.Ref) { r.shut(ref, Down) }
 
-// Hold closes the gate of an instance that is desired to be stopped: requests are refused
-// for as long as that is so.
+// Hold closes the gate of an instance that is desired to be stopped: its requests are refused.
 func (r *Router) Hold(ref api.Ref) { r.shut(ref, Held) }
 
 func (r *Router) shut(ref api.Ref, s State) {
@@ -44,9 +49,8 @@ func (r *Router) shut(ref api.Ref, s State) {
 	}
 }
 
-// TryClose closes the gate as asleep if no request is open and none ended within idle.
-// Otherwise it says how long until that could be. The gate of an instance that nobody
-// can reach counts as closed.
+// TryClose closes the gate as asleep if no request is open and none has ended within idle. Otherwise it
+// returns how long to wait before trying again. The gate of an unknown instance counts as closed.
 func (r *Router) TryClose(ref api.Ref, idle time.Duration) (wait time.Duration, closed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,8 +61,8 @@ func (r *Router) TryClose(ref api.Ref, idle time.Duration) (wait time.Duration, 
 	return t.tryClose(idle)
 }
 
-// Drain waits until no request of the instance is open. It closes no gate: whoever
-// wants the number to stay at zero closes it first.
+// Drain waits until no request of the instance is open. It does not close the gate: to keep the number at
+// zero, close the gate first.
 func (r *Router) Drain(ctx context.Context, ref api.Ref) error {
 	r.mu.Lock()
 	t, ok := r.find(ref)
@@ -71,7 +75,7 @@ func (r *Router) Drain(ctx context.Context, ref api.Ref) error {
 		ch = make(chan struct{})
 		r.drains[t] = ch
 		t.word.Or(drainFlag)
-		// The last request may have ended before the flag was up: nobody else will tell.
+		// The last request may have ended before the flag was set, and would not end the drain then.
 		r.endDrain(t)
 	}
 	r.mu.Unlock()
@@ -115,8 +119,17 @@ func (r *Router) InFlight(ref api.Ref) int {
 	return 0
 }
 
-// Progress tells how the requests of an instance here fare: how many pieces of their bodies have
-// moved since its gate was opened, and when one last ended, since some time.
+// Idle returns how long an instance with an open gate has had no request; 0 for any other.
+func (r *Router) Idle(ref api.Ref) time.Duration {
+	t, ok := r.find(ref)
+	if !ok || t.State() != Open || t.InFlight() > 0 {
+		return 0
+	}
+	return max(0, time.Duration(r.since(r.now())-t.ended.Load()))
+}
+
+// Progress returns how many pieces of bodies the requests of an instance on this node have moved since its
+// gate was opened, and when a request last ended, relative to a fixed time.
 func (r *Router) Progress(ref api.Ref) (moved uint64, ended time.Duration) {
 	t, ok := r.find(ref)
 	if !ok {

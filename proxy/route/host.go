@@ -102,23 +102,13 @@ func validPort(s string) bool {
 	if s == "" {
 		return true
 	}
-	if len(s) > 5 || !isDecimal(s) {
-		return false
-	}
-	n, err := strconv.Atoi(s)
-	return err == nil && n <= 65535
+	_, err := strconv.ParseUint(s, 10, 16)
+	return err == nil && len(s) <= 5
 }
 
-func isDecimal(s string) bool {
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return false
-		}
-	}
-	return s != ""
-}
+func isDecimal(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
-// isNumber reports whether a label reads as a number to somebody: decimal, or 0x hex.
+// isNumber reports whether some programs read a label as a number: decimal, or 0x and hex digits.
 func isNumber(s string) bool {
 	if isDecimal(s) {
 		return true

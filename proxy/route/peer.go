@@ -12,7 +12,7 @@ import (
 // endpoint's address is that node's id.
 const PeerNetwork = "peer"
 
-// suspectFor is how long a node that could not be reached is left alone.
+// suspectFor is how long a node that could not be reached gets no requests.
 const suspectFor = 500 * time.Millisecond
 
 // Peer is another node as the proxy sees it: one backend for all instances there.
@@ -24,11 +24,11 @@ type Peer struct {
 	suspect atomic.Int64            // until when, since the router's base
 }
 
-// Suspect tells that the node could not be reached: for a moment its instances count as
-// down, so that requests wait or go elsewhere instead of trying again at once.
+// Suspect notes that the node could not be reached. For a moment its instances count as down, so that
+// requests wait or go elsewhere instead of trying again at once.
 func (p *Peer) Suspect() { p.suspect.Store(p.router.since(p.router.now().Add(suspectFor))) }
 
-// open returns the way to the node; nil while it is down or suspected to be.
+// open returns the backend of the node; nil while the node is down or suspected to be.
 func (p *Peer) open() *Backend {
 	if p == nil {
 		return nil
@@ -39,8 +39,8 @@ func (p *Peer) open() *Backend {
 	return p.backend.Load()
 }
 
-// nearness orders the instances of one fleet: this node's own before those of its zone,
-// those before all others.
+// nearness orders the instances of one fleet: first those on this node, then those in its zone, then all
+// others.
 type nearness uint8
 
 const (
@@ -68,8 +68,8 @@ func (r *Router) peer(id string) *Peer {
 	return nil
 }
 
-// PutNode adds or changes a node. Requests for instances on other nodes flow while the
-// node is up. The router's own node says which zone is near.
+// PutNode adds or changes a node. Requests for instances on another node flow while that node is up. The
+// router's own node tells which zone is near.
 func (r *Router) PutNode(n *api.Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -127,15 +127,15 @@ func (r *Router) setPeers(change func(map[string]*Peer)) {
 	r.peers.Store(&next)
 }
 
-// rebalance has every balancer built anew: who is near has changed.
+// rebalance makes every service build its balancer again, because nearness has changed.
 func (r *Router) rebalance() {
 	for s := range r.services.Load().all() {
 		s.version.Add(1)
 	}
 }
 
-// owner returns the id of the node that serves an instance now: where it was before,
-// while it is being moved; "" while it is on none.
+// owner returns the id of the node that serves an instance now: the previous one while the instance moves;
+// "" while it is on none.
 func owner(inst *api.Instance) string {
 	if inst.Previous != nil {
 		return inst.Previous.Node
@@ -143,7 +143,7 @@ func owner(inst *api.Instance) string {
 	return inst.Node
 }
 
-// remote returns the node that serves the instance, when that is not this one.
+// remote returns the id of the node that serves the instance, and whether that is another one.
 func (t *Target) remote(inst *api.Instance) (id string, remote bool) {
 	r := t.service.router
 	if r.self == "" { // the only node there is
@@ -153,8 +153,8 @@ func (t *Target) remote(inst *api.Instance) (id string, remote bool) {
 	return id, id != r.self
 }
 
-// remoteState is the State of an instance on another node: what that node does with a
-// request is its own affair, as long as it can be reached.
+// remoteState returns the State of an instance on another node. It is Open as long as the node can be
+// reached, which then decides what to do with a request.
 func (t *Target) remoteState(id string) State {
 	switch {
 	case id == "":
@@ -166,20 +166,25 @@ func (t *Target) remoteState(id string) State {
 	}
 }
 
-// pickable reports whether weighted traffic may go to the target: of an instance on
-// another node, what that node has last reported counts.
+// pickable reports whether weighted traffic may go to the target. For an instance on another node the last
+// report of that node counts.
 func (t *Target) pickable(state State) bool {
 	if state != Open && state != Asleep {
 		return false
 	}
 	inst := t.instance.Load()
-	if inst == nil || inst.Observed == nil {
+	if inst == nil {
 		return true
 	}
 	if _, remote := t.remote(inst); !remote {
 		return true
 	}
+	if inst.Observed == nil {
+		return inst.ServiceRevision == 0
+	}
 	switch inst.Observed.State {
+	case api.StatePending, api.StateStarting, api.StateStopping:
+		return inst.ServiceRevision == 0 // in a rollout it may take long, or never come up
 	case api.StateBackoff, api.StateUnhealthy, api.StateFailed, api.StateStopped:
 		return false
 	default:

@@ -16,9 +16,9 @@ type Config struct {
 	// Domain is the node's own name, under which services and instances have theirs;
 	// "localhost" when empty.
 	Domain string
-	// Default names the service that serves Domain itself, but for the paths that are
-	// always local: /api, /metrics, /health, /terraform and /.well-known/terraform.json.
-	// Empty: all of Domain is local.
+	// Default names the service that serves Domain itself, without the paths that are always local:
+	// /api, /metrics, /health, /terraform and /.well-known/terraform.json. Empty: all of Domain is
+	// local.
 	Default string
 	// Subdomain maps x to the service that serves x.Domain, before any service named x.
 	Subdomain map[string]string
@@ -27,9 +27,9 @@ type Config struct {
 	Path map[string]string
 	// Now is the clock; time.Now when nil.
 	Now func() time.Time
-	// Self is the id of this node; empty: every instance is here.
+	// Self is the id of this node; empty: every instance is on this node.
 	Self string
-	// Names are further names of the node: they are local, all of them.
+	// Names are further names of the node. All of them are local.
 	Names []string
 }
 
@@ -51,16 +51,16 @@ type Router struct {
 	zone     atomic.Pointer[string]
 	peers    atomic.Pointer[map[string]*Peer] // every other node, by id
 	services atomic.Pointer[node[*Service]]
-	made     atomic.Uint64 // counts when a name may lead to another *Service
+	made     atomic.Uint64 // counts the changes after which a name may lead to another *Service
 	hosts    atomic.Pointer[node[*hostRoutes]]
 
 	mu      sync.Mutex // guards every change
 	drains  map[*Target]chan struct{}
 	awaited map[api.Ref]chan struct{}
-	routes  map[string]*Route // that are stored, by name
+	routes  map[string]*Route // stored ones, by name
 }
 
-// New returns an empty Router. A domain or custom route that can't be is an error.
+// New returns an empty Router. It fails if the domain or a custom route is impossible.
 func New(cfg Config) (*Router, error) {
 	if cfg.Domain == "" {
 		cfg.Domain = "localhost"
@@ -134,7 +134,7 @@ func (r *Router) Domain() string { return r.domain }
 // since turns a time into nanoseconds since the router's base, by the monotonic clock.
 func (r *Router) since(t time.Time) int64 { return int64(t.Sub(r.base)) }
 
-// Kind says what a host and path lead to.
+// Kind is what a host and path lead to.
 type Kind uint8
 
 // The kinds.
@@ -196,22 +196,21 @@ func (r *Router) Match(host, path string) Match {
 	return r.direct(name, id)
 }
 
-// Knows reports whether a host belongs to anything that there is, so that a certificate
-// for it is worth having. An instance that its first request would make does not count:
-// anybody can think up names for those.
+// Knows reports whether a host leads to something that exists, so that a certificate for it makes sense. An
+// instance that its first request would create does not count, because anybody can invent names for those.
 func (r *Router) Knows(host string) bool {
 	h, err := ParseHost(host)
 	if err != nil || h.IP {
 		return false
 	}
 	if _, ok := r.hosts.Load().get(r.hasher(h.Name), h.Name); ok {
-		return true // maybe for some paths only
+		return true // perhaps only for some paths
 	}
 	m := r.Match(h.Name, "/")
 	return m.Kind != Unknown && (m.Kind != Direct || m.Target != nil)
 }
 
-// matchDomain finds where a path of the domain goes that is not the node's own.
+// matchDomain finds where a path of the domain goes. The path is not one of the node's own.
 func (r *Router) matchDomain(path string) Match {
 	if rt := r.stored("", path); rt != nil {
 		return Match{Kind: Routed, Route: rt}
@@ -244,8 +243,7 @@ func (r *Router) matchPath(path string) (service string, ok bool) {
 	return service, ok
 }
 
-// reservedPath reports whether a path of the domain is the node's own, whatever the
-// custom routing says.
+// reservedPath reports whether a path of the domain is always the node's own.
 func reservedPath(path string) bool {
 	for _, own := range [...]string{"/api", "/metrics", "/health", "/terraform", "/.well-known/terraform.json"} {
 		if rest, ok := strings.CutPrefix(path, own); ok && (rest == "" || rest[0] == '/') {

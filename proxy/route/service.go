@@ -16,12 +16,13 @@ type Service struct {
 	spec      atomic.Pointer[api.Service] // nil: not declared, or not any more
 	instances atomic.Pointer[node[*Target]]
 
-	// version counts the changes of who is in weighted traffic with what weight; the
-	// balancer is rebuilt by the first weighted request that finds it outdated.
+	// version counts the changes of instances and weights in weighted traffic. The first weighted request
+	// that finds the balancer outdated builds it again.
 	version  atomic.Uint64
 	balancer atomic.Pointer[balancer]
 	cursor   atomic.Uint64
 
+	tallies  [mostTallies]*tally // the last opened comes first; guarded by the router's mutex
 	attached attachment
 }
 
@@ -34,8 +35,8 @@ func (s *Service) Name() string { return s.name }
 // the service is gone.
 func (s *Service) Spec() *api.Service { return s.spec.Load() }
 
-// Attached returns what the proxy keeps for the service, made by open the first time.
-// It is closed when the service is deleted.
+// Attached returns the value that is attached to the service. open makes it the first time; it is closed
+// when the service is deleted.
 func (s *Service) Attached(open func(name string) io.Closer) io.Closer {
 	if v := s.attached.value.Load(); v != nil {
 		return *v
@@ -52,15 +53,14 @@ func (s *Service) Target(id string) (*Target, bool) {
 	return t, true
 }
 
-// Pick chooses the instance for the next weighted request: a group by the weights, and of
-// its instances one of the nearest. It steps past those that are down or held, and past
-// avoid (which may be nil) if another one will do. When all are down it returns one of
-// them, to be waited for; nil when no instance takes weighted traffic.
+// Pick chooses the instance for the next weighted request: a group by the weights, and one of the nearest of
+// its instances. It skips those that are down or held, and avoid (which may be nil) if another one can take
+// the request. If all are down it returns one of them, to wait for; nil if no instance takes weighted traffic.
 func (s *Service) Pick(avoid *Target) *Target {
 	return s.current().pick(&s.cursor, avoid)
 }
 
-// pick does what [Service.Pick] says; cursor counts the choices.
+// pick chooses as [Service.Pick] does; cursor counts the choices.
 func (b *balancer) pick(cursor *atomic.Uint64, avoid *Target) *Target {
 	if b.total == 0 {
 		return nil
@@ -71,7 +71,7 @@ func (b *balancer) pick(cursor *atomic.Uint64, avoid *Target) *Target {
 		if t != avoid && t.pickable(state) {
 			return true
 		}
-		// Better one that is merely to be avoided than one that is down; better any than a held one.
+		// The one to avoid is better than one that is down, and any is better than a held one.
 		if fallback == nil || fallback.State() == Held || t == avoid && state == Open {
 			fallback = t
 		}
@@ -98,8 +98,8 @@ func (b *balancer) draw(cursor *atomic.Uint64, take func(*Target) bool) *Target 
 	return nil
 }
 
-// group is what one weight belongs to: an instance, the members of a fleet, the nearest
-// first, or all that a service has in weighted traffic, by their own weights.
+// group is what one weight belongs to: an instance; the members of a fleet, the nearest first; or all
+// instances of a service in weighted traffic, by their own weights.
 type group struct {
 	service *Service // the rest is empty if it is set
 	members []*Target
@@ -130,8 +130,7 @@ func newGroup(r *Router, members []*Target) *group {
 	return g
 }
 
-// choose returns one of the nearest members that take accepts, each in its turn; nil if
-// it accepts none.
+// choose returns one of the nearest members that take accepts, in turn; nil if it accepts none.
 func (g *group) choose(take func(*Target) bool) *Target {
 	if g.service != nil {
 		return g.service.current().draw(&g.service.cursor, take)
@@ -155,8 +154,8 @@ func (g *group) choose(take func(*Target) bool) *Target {
 	return nil
 }
 
-// current returns the balancer for the weights of now. Several requests may build it at
-// once after a change; none of them waits.
+// current returns the balancer for the present weights. After a change several requests may build it at once;
+// none of them waits.
 func (s *Service) current() *balancer {
 	old := s.balancer.Load()
 	version := s.version.Load()

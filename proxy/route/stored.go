@@ -8,8 +8,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Route is one revision of a route that is stored. It never changes but for what is
-// derived from the instances that there are.
+// Route is one revision of a stored route. Only what is derived from the existing instances ever changes.
 type Route struct {
 	spec     *api.Route
 	router   *Router
@@ -20,12 +19,11 @@ type Route struct {
 	cursor atomic.Uint64
 }
 
-// mix is a balancer of a route's backends, as long as nothing of what it was made from has
-// changed.
+// mix is a balancer of a route's backends, and the versions of all that it was made from.
 type mix struct {
 	balancer *balancer
 	made     uint64 // of the router
-	parts    []part // of each service that there is
+	parts    []part // of each service that exists
 }
 
 type part struct {
@@ -48,10 +46,10 @@ func newRoute(r *Router, spec *api.Route) *Route {
 // Spec returns what is stored, shared and not to be changed.
 func (rt *Route) Spec() *api.Route { return rt.spec }
 
-// Replaced is closed when the route is another one, or gone.
+// Replaced returns a channel that is closed when the route is changed or deleted.
 func (rt *Route) Replaced() <-chan struct{} { return rt.replaced }
 
-// Weightless reports whether no backend has a weight, so that nothing can get a request.
+// Weightless reports whether all backends have the weight 0, so that none can get a request.
 func (rt *Route) Weightless() bool {
 	for i := range rt.spec.Backends {
 		if rt.spec.Backends[i].EffectiveWeight() > 0 {
@@ -61,13 +59,13 @@ func (rt *Route) Weightless() bool {
 	return true
 }
 
-// Pick chooses the instance for the next request, a backend by the weights first; see
-// [Service.Pick]. It returns nil when no backend has an instance that takes weighted traffic.
+// Pick chooses the instance for the next request: first a backend by the weights, then as [Service.Pick] does.
+// It returns nil if no backend has an instance that takes weighted traffic.
 func (rt *Route) Pick(avoid *Target) *Target {
 	return rt.current().pick(&rt.cursor, avoid)
 }
 
-// current returns the balancer for the instances of now; see [Service.current].
+// current returns the balancer for the present instances; see [Service.current].
 func (rt *Route) current() *balancer {
 	old := rt.mix.Load()
 	if old != nil && old.valid(rt.router) {
@@ -117,8 +115,7 @@ func (m *mix) service(name string) (*Service, bool) {
 	return nil, false
 }
 
-// groupOf returns what a backend of this service leads to; nil when that is nothing that
-// takes weighted traffic.
+// groupOf returns the instances of a backend of this service; nil if none takes weighted traffic.
 func (s *Service) groupOf(b *api.Backend) *group {
 	var members []*Target
 	switch {
@@ -152,7 +149,7 @@ func (t *Target) weighted() bool {
 // hostRoutes are the routes of one host. They are immutable.
 type hostRoutes struct {
 	name  string // "" for the node's own domain
-	all   *Route // of /
+	all   *Route // for the path /
 	paths *node[*pathRoute]
 	depth int // no path has more segments
 }
@@ -189,14 +186,14 @@ func (r *Router) stored(host, path string) *Route {
 	return nil
 }
 
-// PutRoute adds or changes a route. Of two for the same host and path the later one counts.
+// PutRoute adds or changes a route. Of two routes for the same host and path the later one counts.
 func (r *Router) PutRoute(spec *api.Route) { r.ChangeRoutes([]*api.Route{spec}, nil) }
 
 // DeleteRoute removes a route.
 func (r *Router) DeleteRoute(name string) { r.ChangeRoutes(nil, []string{name}) }
 
-// ChangeRoutes adds, changes and removes routes at once: a request that comes meanwhile
-// meets all of them as they were, or as they are.
+// ChangeRoutes adds, changes and removes routes at once. A request meets either all the old or all the new
+// ones.
 func (r *Router) ChangeRoutes(put []*api.Route, remove []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -262,7 +259,7 @@ func (r *Router) Route(name string) (*Route, bool) {
 	return rt, ok
 }
 
-// with returns the hosts with a route's addresses.
+// with returns the hosts with a route added.
 func (r *Router) with(hosts *node[*hostRoutes], rt *Route) *node[*hostRoutes] {
 	for _, name := range rt.spec.EffectiveHosts() {
 		h := hostRoutes{name: name}
@@ -282,7 +279,7 @@ func (r *Router) with(hosts *node[*hostRoutes], rt *Route) *node[*hostRoutes] {
 	return hosts
 }
 
-// without returns the hosts without what with has put there.
+// without returns the hosts with a route removed.
 func (r *Router) without(hosts *node[*hostRoutes], rt *Route) *node[*hostRoutes] {
 	for _, name := range rt.spec.EffectiveHosts() {
 		have, ok := hosts.get(r.hasher(name), name)

@@ -7,7 +7,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// State is where an instance's gate stands.
+// State is the state of an instance's gate.
 type State uint8
 
 // The states of a gate.
@@ -23,21 +23,21 @@ func (s State) String() string {
 	return [...]string{"asleep", "open", "down", "held"}[s]
 }
 
-// The gate word: the number of open requests, the state, a flag that somebody waits
-// for the number to reach zero, and a count of all claims, so that a word read twice
-// with one value means that nothing was claimed in between.
+// The gate word has the number of open requests, the state, a flag for a drain that waits until the number is
+// zero, and a count of all claims. So if the word is the same at two reads, nothing was claimed in between.
 const (
 	countMask  = 1<<24 - 1
 	stateShift = 24
 	stateMask  = 3 << stateShift
 	drainFlag  = 1 << 26
-	claimOne   = 1<<27 | 1 // one more claim made, one more open
+	claimShift = 27
+	claimOne   = 1<<claimShift | 1 // one more claim made, one more open
 )
 
 func wordState(w uint64) State { return State(w & stateMask >> stateShift) }
 
-// Target is one instance as the proxy sees it. 100,000 of them sleep in memory, so it
-// holds only what every instance needs; what only a running one needs is its [Backend].
+// Target is one instance as the proxy sees it. There may be 100,000 sleeping ones in memory, so it holds only
+// what every instance needs. The rest is in the [Backend] of a running one.
 type Target struct {
 	id       string
 	service  *Service
@@ -45,6 +45,8 @@ type Target struct {
 	ended    atomic.Int64                 // when a request last ended or the gate last opened, since the router's base
 	instance atomic.Pointer[api.Instance] // nil: not declared, or not any more
 	backend  atomic.Pointer[Backend]      // nil unless the gate is open
+	served   atomic.Uint64                // see CountServed
+	took     atomic.Int64
 }
 
 func (t *Target) key() string { return t.id }
@@ -52,13 +54,13 @@ func (t *Target) key() string { return t.id }
 // Ref returns the instance's name.
 func (t *Target) Ref() api.Ref { return api.Ref{Service: t.service.name, ID: t.id} }
 
-// Service returns the service that it is an instance of.
+// Service returns the service of the instance.
 func (t *Target) Service() *Service { return t.service }
 
-// State returns how requests for the instance fare at this moment: the gate's state,
-// but for what the agent, who moves the gate, may not have acted upon yet. An instance
-// that is desired to be stopped, or not declared any more, is held at once; one that is
-// no longer desired to be stopped is as good as asleep.
+// State returns what happens to requests for the instance at this moment. That is the gate's state, corrected
+// by declarations that the agent may not have acted upon yet. An instance that is desired to be stopped, or not
+// declared any more, is held at once. One whose gate is still held, but that is not to be stopped any more,
+// counts as asleep.
 func (t *Target) State() State {
 	inst := t.instance.Load()
 	if !routable(inst) {
@@ -83,9 +85,9 @@ func (t *Target) InFlight() int { return int(t.word.Load() & countMask) }
 // Declared reports whether the instance still exists.
 func (t *Target) Declared() bool { return t.instance.Load() != nil }
 
-// Claim opens a request: while it is open the instance is not put to sleep, and a
-// drain waits for it. One that goes to another node is counted there, not here. It fails
-// unless the state is [Open]. Every successful Claim is followed by one Release.
+// Claim opens a request. While it is open the instance is not put to sleep, and a drain waits for it. A request
+// for another node is counted there, not here. Claim fails unless the state is [Open]. Every successful Claim
+// must be followed by one Release.
 func (t *Target) Claim() (*Backend, bool) {
 	for {
 		inst := t.instance.Load()
@@ -112,7 +114,7 @@ func (t *Target) Claim() (*Backend, bool) {
 	return nil, false
 }
 
-// Release ends at now a request that claimed b.
+// Release ends, at the time now, a request that claimed b.
 func (t *Target) Release(b *Backend, now time.Time) {
 	if b.Peer != nil {
 		return
@@ -125,6 +127,22 @@ func (t *Target) unclaim() {
 	if w := t.word.Add(^uint64(0)); w&countMask == 0 && w&drainFlag != 0 {
 		t.service.router.drained(t)
 	}
+}
+
+// MigrationTime returns how much longer than a start the instance may take, because its data may have to
+// follow a new revision first.
+func (t *Target) MigrationTime() time.Duration {
+	spec, inst := t.service.Spec(), t.instance.Load()
+	if spec == nil || inst == nil || spec.Bundle == "" && spec.Migrate == "" {
+		return 0
+	}
+	if o := inst.Observed; spec.Rollout == nil && o != nil && o.ServiceRevision >= spec.Program() && o.State != api.StateStarting {
+		return 0
+	}
+	if rules := spec.RolloutRules; rules != nil && rules.Timeout > 0 {
+		return rules.Timeout.Std()
+	}
+	return api.DefaultRolloutTimeout.Std()
 }
 
 // retired reports whether only stored routes still lead to the instance.
@@ -143,14 +161,14 @@ func (t *Target) setState(s State) {
 	}
 }
 
-// forgettable reports whether nothing is lost when the target is dropped: it is not
-// declared, its gate was closed by the agent, and no request is open.
+// forgettable reports whether the target can be forgotten: it is not declared, the agent has closed its gate,
+// and no request is open.
 func (t *Target) forgettable() bool {
 	w := t.word.Load()
 	return !t.Declared() && wordState(w) != Open && w&countMask == 0
 }
 
-// shut moves the gate to a closed state. What claimed before goes on with its backend.
+// shut moves the gate to a closed state. Open requests go on with their backend.
 func (t *Target) shut(s State) {
 	t.setState(s)
 	t.retire()
@@ -162,7 +180,7 @@ func (t *Target) retire() {
 	}
 }
 
-// tryClose puts an idle gate to sleep; else it says how long until it could be.
+// tryClose puts an idle gate to sleep; otherwise it returns how long to wait.
 func (t *Target) tryClose(idle time.Duration) (wait time.Duration, closed bool) {
 	w := t.word.Load()
 	switch {
@@ -175,8 +193,8 @@ func (t *Target) tryClose(idle time.Duration) (wait time.Duration, closed bool) 
 	if quiet := time.Duration(r.since(r.now()) - t.ended.Load()); quiet < idle {
 		return idle - quiet, false
 	}
-	// An unchanged word means that nothing was claimed since it was read, so that
-	// ended was the last one's end.
+	// If the word is unchanged nothing was claimed since it was read, so ended was the end of the last
+	// request.
 	if !t.word.CompareAndSwap(w, w&^stateMask|uint64(Asleep)<<stateShift) {
 		return idle, false
 	}
@@ -184,8 +202,8 @@ func (t *Target) tryClose(idle time.Duration) (wait time.Duration, closed bool) 
 	return 0, true
 }
 
-// share returns the target's share of its service's weighted traffic, 0 to leave it out, and
-// the fleet with which it has that together.
+// share returns the target's weight in its service's weighted traffic, 0 to leave it out, and the fleet with
+// which it shares that weight.
 func (t *Target) share() (weight uint64, fleet string) {
 	inst := t.instance.Load()
 	switch {

@@ -13,10 +13,9 @@ type item interface {
 	key() string
 }
 
-// node is one node of an immutable hash trie (a HAMT): five bits of the hash choose
-// one of 32 branches, of which only the taken ones are stored. Adding or removing one
-// item copies the nodes on its path, about four of them for 100,000 items, and shares
-// all the rest. A nil *node is the empty trie.
+// node is one node of an immutable hash trie (a HAMT). Five bits of the hash choose one of 32 branches, of
+// which only the used ones are stored. Adding or removing an item copies the nodes on its path, about four for
+// 100,000 items, and shares all the rest. A nil *node is the empty trie.
 type node[V item] struct {
 	bitmap uint32
 	slots  []slot[V]
@@ -77,7 +76,7 @@ func (n *node[V]) index(hash uint64, shift int) (bit uint32, i int) {
 	return bit, bits.OnesCount32(n.bitmap & (bit - 1))
 }
 
-// with returns a trie that also holds v, in place of what had its key.
+// with returns a trie that also holds v, which replaces an item with the same key.
 func (n *node[V]) with(h hasher, v V) *node[V] { return n.put(h, h(v.key()), v, 0) }
 
 func (n *node[V]) put(h hasher, hash uint64, v V, shift int) *node[V] {
@@ -116,7 +115,7 @@ func (n *node[V]) replace(i int, s slot[V]) *node[V] {
 	return &node[V]{bitmap: n.bitmap, slots: slots}
 }
 
-// without returns a trie that does not hold key; nil when nothing is left.
+// without returns a trie without key; nil if nothing is left.
 func (n *node[V]) without(h hasher, key string) *node[V] { return n.drop(h(key), key, 0) }
 
 func (n *node[V]) drop(hash uint64, key string, shift int) *node[V] {
@@ -178,7 +177,7 @@ type hashed[V item] struct {
 	value V
 }
 
-// build makes a trie of items whose keys differ, without the copies of one put each.
+// build makes a trie of items with different keys. Unlike many puts it copies nothing.
 func build[V item](h hasher, items []V) *node[V] {
 	hs := make([]hashed[V], len(items))
 	for i, v := range items {

@@ -34,8 +34,7 @@ func (r *Router) DeleteService(name string) {
 	r.pruneService(s)
 }
 
-// PutInstance adds or changes an instance. The gate of a new one is asleep until the
-// agent moves it.
+// PutInstance adds or changes an instance. The gate of a new one is asleep until the agent changes it.
 func (r *Router) PutInstance(inst *api.Instance) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -46,8 +45,7 @@ func (r *Router) PutInstance(inst *api.Instance) {
 	}
 }
 
-// DeleteInstance removes an instance: it gets no more requests. Those that are open go
-// on and may be drained.
+// DeleteInstance removes an instance. It gets no more requests; open ones go on and can be drained.
 func (r *Router) DeleteInstance(ref api.Ref) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -57,8 +55,8 @@ func (r *Router) DeleteInstance(ref api.Ref) {
 	}
 }
 
-// Reset makes the router hold exactly these services and instances. Gates of
-// instances that stay are not touched.
+// Reset makes the router hold exactly these services and instances. It leaves alone the gates of instances
+// that stay.
 func (r *Router) Reset(services iter.Seq[*api.Service], instances iter.Seq[*api.Instance]) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -108,7 +106,7 @@ func (r *Router) Reset(services iter.Seq[*api.Service], instances iter.Seq[*api.
 	r.install(old, next, targets)
 }
 
-// install publishes the outcome of Reset.
+// install makes the services and instances of Reset visible to requests.
 func (r *Router) install(old *node[*Service], next map[string]*Service, targets map[*Service][]*Target) {
 	all := make([]*Service, 0, len(next))
 	for _, s := range next {
@@ -185,20 +183,20 @@ func (r *Router) find(ref api.Ref) (*Target, bool) {
 	return s.instances.Load().get(r.hasher(ref.ID), ref.ID)
 }
 
-// declare takes over what is written about an instance.
+// declare sets the declaration of an instance.
 func (r *Router) declare(t *Target, inst *api.Instance) {
 	before, _ := t.share()
 	in := t.weighted()
 	old := t.instance.Swap(inst)
 	now, fleet := t.share()
-	// Where a member of a fleet runs decides how near it is.
+	// The node of a fleet's member decides how near the member is.
 	if now != before || in != t.weighted() || fleet != "" && (old == nil || old.Fleet != fleet || owner(old) != owner(inst)) {
 		t.service.version.Add(1)
 	}
 }
 
-// undeclare ends a target's routing. The gate is the agent's alone to close: if the
-// instance comes back before the agent noticed, its gate must be as the agent thinks.
+// undeclare ends a target's routing. It does not close the gate, which only the agent does: if the instance
+// comes back before the agent has noticed, the gate must be as the agent thinks.
 func (r *Router) undeclare(t *Target) {
 	if t.weighted() {
 		defer t.service.version.Add(1)
@@ -206,7 +204,7 @@ func (r *Router) undeclare(t *Target) {
 	t.instance.Store(nil)
 }
 
-// prune drops a target of which nothing needs to be known any more.
+// prune forgets a target of which nothing needs to be known any more.
 func (r *Router) prune(t *Target) {
 	if !t.forgettable() || r.drains[t] != nil {
 		return

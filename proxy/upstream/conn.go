@@ -23,16 +23,16 @@ const (
 // ErrMalformed is wrapped by every error of a response that is not valid HTTP/1.
 var ErrMalformed = errors.New("malformed response")
 
-// ErrNoResponse is wrapped by every error of a connection that broke before the head of
-// a response was whole: the program may or may not have acted on the request.
+// ErrNoResponse is wrapped by every error of a connection that broke before the whole head of a
+// response had come. The program may or may not have acted on the request.
 var ErrNoResponse = errors.New("connection ended without a response")
 
-// copyBuffers lends the buffers for bodies too big for a connection's own.
+// copyBuffers are for bodies that are too large for the connection's own buffer.
 var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copySize); return &b }}
 
-// Conn is one HTTP/1.1 connection to a backend, in the hands of one exchange at a time:
-// write the request, [Conn.ReadResponse], [Conn.Next] until io.EOF, [Conn.Done]. Only
-// Write, SetDeadline and Abort may be called while another goroutine reads.
+// Conn is one HTTP/1.1 connection to a backend. It serves one exchange at a time: write the request,
+// call [Conn.ReadResponse], [Conn.Next] until io.EOF, and [Conn.Done]. Only Write, SetDeadline and
+// Abort may be called while another goroutine reads.
 type Conn struct {
 	nc        net.Conn
 	raw       syscall.RawConn
@@ -53,7 +53,7 @@ type Conn struct {
 func newConn(p *Pool, nc net.Conn) *Conn {
 	c := &Conn{nc: nc, br: bufio.NewReaderSize(nc, readerSize), pool: p}
 	if over, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		nc = over.NetConn() // of a TLS connection: what is not read yet shows there
+		nc = over.NetConn() // the socket below TLS shows whether there is something to read
 	}
 	if sc, ok := nc.(syscall.Conn); ok {
 		c.raw, _ = sc.SyscallConn()
@@ -61,13 +61,13 @@ func newConn(p *Pool, nc net.Conn) *Conn {
 	return c
 }
 
-// Reused reports whether the connection served an exchange before this one, so that
-// the backend may have closed it for its idleness.
+// Reused reports whether the connection served an exchange before this one. Then the backend may have
+// closed it while it was idle.
 func (c *Conn) Reused() bool { return c.reused }
 
-// alive reports whether an idle connection may carry a request. One that rested is
-// looked at: the backend may have closed it, or said a last word nobody asked for. One
-// that carries a request that must not be sent twice was used lately, besides.
+// alive reports whether an idle connection may carry a request. After some idle time it looks at the
+// socket, because the backend may have closed the connection or sent something unasked. With once, for
+// a request that must not be sent twice, the connection must also have been used lately.
 func (c *Conn) alive(once bool) bool {
 	rested := time.Since(c.idleSince)
 	if once && rested > freshFor {
@@ -77,7 +77,7 @@ func (c *Conn) alive(once bool) bool {
 }
 
 // SetDeadline bounds every read and write from now on; the zero time lifts the bound.
-func (c *Conn) SetDeadline(t time.Time) { _ = c.nc.SetDeadline(t) } // fails on a closed connection only
+func (c *Conn) SetDeadline(t time.Time) { _ = c.nc.SetDeadline(t) } // fails only on a closed connection
 
 // Write sends a part of the request.
 func (c *Conn) Write(p []byte) (int, error) { return c.nc.Write(p) }
@@ -90,8 +90,8 @@ func (c *Conn) Abort() {
 	}
 }
 
-// Done ends the exchange: a connection that can take another one goes back to its
-// pool, if the whole request was sent and the whole response read.
+// Done ends the exchange. The connection goes back to its pool if the whole request was sent, the whole
+// response read, and the backend keeps it open. Otherwise it is closed.
 func (c *Conn) Done(sent bool) {
 	c.body.free()
 	_, _ = c.br.Discard(c.body.taken) // was peeked, so it is there
@@ -103,7 +103,7 @@ func (c *Conn) Done(sent bool) {
 	c.Abort()
 }
 
-// Hijack hands out the connection after a 101 response, with what was read too much.
+// Hijack returns the connection after a 101 response, and the bytes that were already read from it.
 func (c *Conn) Hijack() (nc net.Conn, early []byte) {
 	early, _ = c.br.Peek(c.br.Buffered())
 	return c.nc, early
@@ -114,7 +114,7 @@ type body struct {
 	framing framing
 	remain  int64     // of length framing
 	chunks  io.Reader // of chunked framing
-	taken   int       // bytes of the last piece that still lie in the reader
+	taken   int       // bytes of the last piece, which are still in the reader's buffer
 	ended   bool
 	buf     *[]byte // borrowed
 }
@@ -154,9 +154,8 @@ func (c *Conn) startBody(f framing, length int64) {
 	}
 }
 
-// Next returns the next piece of the response's body, which is valid until the call
-// after it, and io.EOF after the last. A body that ends too early is an error that
-// wraps io.ErrUnexpectedEOF.
+// Next returns the next piece of the response's body, valid until the next call, and io.EOF after the
+// last. If a body ends too early the error wraps io.ErrUnexpectedEOF.
 func (c *Conn) Next() ([]byte, error) {
 	b := &c.body
 	if b.taken > 0 {
@@ -222,7 +221,7 @@ func (c *Conn) nextOfLength() (p []byte, err error) {
 	return p, nil
 }
 
-// Blocks reports whether the next call of Next may have to wait for the backend.
+// Blocks reports whether the next call of Next may wait for the backend.
 func (c *Conn) Blocks() bool {
 	b := &c.body
 	return !b.ended && (b.framing != byLength || c.br.Buffered() == b.taken)
@@ -234,3 +233,7 @@ func bodyError(err error) error {
 	}
 	return fmt.Errorf("read response body: %w", err)
 }
+
+// Ended reports whether nothing is left of the body but perhaps the piece that the last
+// call of Next returned.
+func (c *Conn) Ended() bool { return c.body.ended }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// HopByHop reports whether a header field, by its canonical name, concerns one
-// connection only and is never forwarded.
+// HopByHop reports whether a header field, by its canonical name, concerns only one connection and is
+// never forwarded.
 func HopByHop(key string) bool {
 	switch key {
 	case "Connection", "Proxy-Connection", "Keep-Alive", "Proxy-Authenticate", "Proxy-Authorization",
@@ -17,9 +17,9 @@ func HopByHop(key string) bool {
 	}
 }
 
-// Nominated calls yield with the canonical name of each field that Connection values
-// declare hop-by-hop. Fields whose meaning is end-to-end by their own definition are
-// left out: naming one is a mistake, or an attempt to hide it from the backend.
+// Nominated calls yield with the canonical name of each field that Connection values declare
+// hop-by-hop. It leaves out fields that are end-to-end by definition: naming one is a mistake, or an
+// attempt to hide it from the backend.
 func Nominated(connection []string, yield func(key string)) {
 	for _, v := range connection {
 		for name := range strings.SplitSeq(v, ",") {
@@ -41,16 +41,6 @@ func endToEnd(key string) bool {
 	}
 	for _, prefix := range [...]string{"Access-Control-", "Content-", "Cross-Origin-", "If-", "Sec-", "X-Content-Type-", "X-Forwarded-"} {
 		if strings.HasPrefix(key, prefix) {
-			return true
-		}
-	}
-	return false
-}
-
-// hasToken reports whether a comma-separated list holds a token, case-insensitively.
-func hasToken(list, token string) bool {
-	for part := range strings.SplitSeq(list, ",") {
-		if strings.EqualFold(textproto.TrimString(part), token) {
 			return true
 		}
 	}

@@ -20,23 +20,23 @@ const (
 	DefaultIdleTimeout = 30 * time.Second
 )
 
-// freshFor is how lately a pooled connection must have been used to carry a request
-// that must not be sent twice. Servers that close idle connections wait longer.
+// freshFor is how recently a pooled connection must have been used to carry a request that must not be
+// sent twice. Servers keep idle connections longer than that.
 const freshFor = time.Second
 
-// unchecked is how long a connection may have been idle to be used without a look at it.
+// unchecked is how long a connection may be idle before its socket is checked.
 const unchecked = 10 * time.Millisecond
 
-// ErrNotSent is wrapped by every error of a request of which nothing was sent, because
-// no connection could be made or it was dead already: trying again is safe.
+// ErrNotSent is wrapped by every error of a request of which nothing was sent, because there was no
+// connection or it was dead already. Trying again is safe.
 var ErrNotSent = errors.New("reach backend")
 
 // Config bounds a Pool. Zero fields take the defaults.
 type Config struct {
 	MaxIdle     int
 	IdleTimeout time.Duration
-	// Dial makes the connections, for HTTP/2 or for HTTP/1.1, to an endpoint that the
-	// network does not know; nil: the pool does it itself.
+	// Dial makes the connections, for HTTP/2 or for HTTP/1.1, if the endpoint is not an address that
+	// the pool can dial itself.
 	Dial func(ctx context.Context, http2 bool) (net.Conn, error)
 }
 
@@ -64,8 +64,8 @@ func NewPool(ep api.Endpoint, cfg Config) *Pool {
 	return &Pool{ep: ep, cfg: cfg}
 }
 
-// Get returns an idle connection or makes one, by the deadline. With once set the
-// request must not be sent twice, and only a connection that is surely alive will do.
+// Get returns an idle connection or makes one, by the deadline. With once, the request must not be sent
+// twice, so Get returns only a connection that is surely alive.
 func (p *Pool) Get(ctx context.Context, deadline time.Time, once bool) (*Conn, error) {
 	for {
 		c := p.take()
@@ -89,8 +89,8 @@ func (p *Pool) Dial(ctx context.Context, deadline time.Time) (*Conn, error) {
 	return newConn(p, nc), nil
 }
 
-// dial waits where the kernel would not: a unix socket whose backlog is full refuses at
-// once, while a program that just woke to a crowd will soon accept.
+// dial tries again while the backlog of a unix socket is full. The kernel refuses at once then, but a
+// program that has just woken to many requests will soon accept.
 func (p *Pool) dial(ctx context.Context, deadline time.Time, http2 bool) (net.Conn, error) {
 	if p.cfg.Dial != nil {
 		ctx, cancel := context.WithDeadline(ctx, deadline)
@@ -103,17 +103,15 @@ func (p *Pool) dial(ctx context.Context, deadline time.Time, http2 bool) (net.Co
 		if err == nil || !errors.Is(err, syscall.EAGAIN) || time.Until(deadline) < pause {
 			return nc, err
 		}
-		timer := time.NewTimer(pause)
 		select {
-		case <-timer.C:
+		case <-time.After(pause):
 		case <-ctx.Done():
-			timer.Stop()
 			return nil, err
 		}
 	}
 }
 
-// take returns the connection that was used last, or nil.
+// take returns the idle connection that was used last, or nil.
 func (p *Pool) take() *Conn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -127,7 +125,7 @@ func (p *Pool) take() *Conn {
 	return c
 }
 
-// put keeps a connection for later, or closes it when there is no room.
+// put keeps a connection for later, or closes it if there is no room.
 func (p *Pool) put(c *Conn) {
 	c.idleSince = time.Now()
 	p.mu.Lock()
@@ -142,7 +140,7 @@ func (p *Pool) put(c *Conn) {
 	}
 }
 
-// reap closes what has been idle for too long.
+// reap closes connections that have been idle for too long.
 func (p *Pool) reap() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -203,8 +201,7 @@ func (p *Pool) HTTP2() http.RoundTripper {
 	return p.h2
 }
 
-// Tidy closes the HTTP/2 connections of a closed pool as they become idle. It is called
-// after each HTTP/2 exchange.
+// Tidy closes the idle HTTP/2 connections of a closed pool. Call it after each HTTP/2 exchange.
 func (p *Pool) Tidy() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

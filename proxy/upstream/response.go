@@ -10,13 +10,14 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 )
 
-// Response is the head of a response, valid until the next one is read from its
-// connection.
+// Response is the head of a response. It is valid until the next one is read from its connection.
 type Response struct {
 	Status int
-	// Length is the length of the body; -1 when it is not known ahead.
+	// Length is the length of the body; -1 if it is not known in advance.
 	Length int64
 	// Upgrade is the Upgrade field of a 101 response.
 	Upgrade string
@@ -67,8 +68,8 @@ func addFields(h http.Header, prefix string, fields []field) {
 	}
 }
 
-// ReadResponse reads the head of the next response to a request of that method. An
-// informational response (1xx) is returned like any other; the final one follows.
+// ReadResponse reads the head of the next response to a request of that method. It returns
+// informational responses (1xx) like any other; the final one follows.
 func (c *Conn) ReadResponse(method string) (*Response, error) {
 	text, err := c.readBlock()
 	if err != nil {
@@ -81,7 +82,7 @@ func (c *Conn) ReadResponse(method string) (*Response, error) {
 	switch {
 	case r.Status < 200, r.Status == http.StatusNoContent, r.Status == http.StatusNotModified, method == http.MethodHead:
 		if r.chunked && method != http.MethodHead {
-			r.keepAlive = false // it may send chunks where none belong
+			r.keepAlive = false // the backend may send chunks although there must be no body
 		}
 		c.startBody(noBody, 0)
 	case r.chunked:
@@ -95,7 +96,7 @@ func (c *Conn) ReadResponse(method string) (*Response, error) {
 	return r, nil
 }
 
-// readBlock reads lines up to and with an empty one.
+// readBlock reads lines up to and including an empty one.
 func (c *Conn) readBlock() (string, error) {
 	c.head = c.head[:0]
 	fresh := true // at the start of a line
@@ -127,8 +128,8 @@ func headError(err error, got int) error {
 	return fmt.Errorf("%w: %w", ErrNoResponse, err)
 }
 
-// readTrailer reads what follows the last chunk. With later set, a trailer that has not
-// arrived yet is left for the next call.
+// readTrailer reads the fields after the last chunk. With later set, it leaves a trailer that has not
+// arrived yet for the next call.
 func (c *Conn) readTrailer(later bool) error {
 	if later && c.br.Buffered() < 2 {
 		return nil
@@ -159,7 +160,7 @@ func (c *Conn) readTrailer(later bool) error {
 	return io.EOF
 }
 
-// parse reads a whole head, status line to empty line.
+// parse reads a whole head, from the status line to the empty line.
 func (r *Response) parse(text string) error {
 	*r = Response{Length: -1, fields: r.fields[:0], trailer: r.trailer[:0], Trailers: r.Trailers[:0]}
 	line, rest := cutLine(text)
@@ -171,23 +172,23 @@ func (r *Response) parse(text string) error {
 	if r.fields, err = parseFields(r.fields, rest); err != nil {
 		return err
 	}
-	return r.sortOut(minor)
+	return r.readFraming(minor)
 }
 
 // parseStatus reads the status line and returns the minor version.
 func (r *Response) parseStatus(line string) (minor byte, err error) {
 	version, rest, _ := strings.Cut(line, " ")
 	code, _, _ := strings.Cut(rest, " ")
-	if len(version) != 8 || version[:7] != "HTTP/1." || version[7] < '0' || version[7] > '9' ||
-		len(code) != 3 || code[0] < '1' || !digits(code) {
+	status, err := strconv.ParseUint(code, 10, 16)
+	if len(version) != 8 || version[:7] != "HTTP/1." || version[7] < '0' || version[7] > '9' || len(code) != 3 || status < 100 || err != nil {
 		return 0, fmt.Errorf("status line %.40q", line)
 	}
-	r.Status, _ = strconv.Atoi(code)
+	r.Status = int(status)
 	return version[7] - '0', nil
 }
 
-// sortOut takes the connection's own fields out of the end-to-end ones.
-func (r *Response) sortOut(minor byte) error {
+// readFraming reads the hop-by-hop fields and removes them from r.fields.
+func (r *Response) readFraming(minor byte) error {
 	all := r.fields
 	r.fields = r.fields[:0]
 	var nominating []string
@@ -195,9 +196,9 @@ func (r *Response) sortOut(minor byte) error {
 		switch f.key {
 		case "Connection":
 			nominating = append(nominating, f.value)
-			if hasToken(f.value, "close") {
+			if httpguts.HeaderValuesContainsToken([]string{f.value}, "close") {
 				r.keepAlive = false
-			} else if minor == 0 && hasToken(f.value, "keep-alive") {
+			} else if minor == 0 && httpguts.HeaderValuesContainsToken([]string{f.value}, "keep-alive") {
 				r.keepAlive = true
 			}
 			continue
@@ -215,7 +216,7 @@ func (r *Response) sortOut(minor byte) error {
 			r.Upgrade = f.value
 		case "Trailer":
 			for name := range strings.SplitSeq(f.value, ",") {
-				if key := textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); validToken(key) && !HopByHop(key) {
+				if key := textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); httpguts.ValidHeaderFieldName(key) && !HopByHop(key) {
 					r.Trailers = append(r.Trailers, key)
 				}
 			}
@@ -225,8 +226,8 @@ func (r *Response) sortOut(minor byte) error {
 		}
 	}
 	if r.chunked && r.lengths > 0 {
-		// Chunks win (RFC 9112, 6.3); the pair smells of smuggling, so that nothing
-		// more is read from this connection.
+		// Chunks win (RFC 9112, 6.3). The pair may be an attempt at smuggling, so the connection is
+		// not used again.
 		r.Length, r.lengths, r.keepAlive = -1, 0, false
 	}
 	if r.lengths > 0 {
@@ -247,11 +248,11 @@ func (r *Response) drop(key string) {
 }
 
 func (r *Response) setLength(value string) error {
-	n, err := strconv.ParseInt(value, 10, 64)
-	if err != nil || !digits(value) || r.lengths > 0 && n != r.Length {
+	n, err := strconv.ParseUint(value, 10, 63)
+	if err != nil || r.lengths > 0 && int64(n) != r.Length {
 		return fmt.Errorf("content length %.40q", value)
 	}
-	r.Length = n
+	r.Length = int64(n)
 	r.lengths++
 	return nil
 }
@@ -266,7 +267,7 @@ func parseFields(fields []field, text string) ([]field, error) {
 		}
 		name, value, ok := strings.Cut(line, ":")
 		value = textproto.TrimString(value)
-		if !ok || !validToken(name) || !validValue(value) {
+		if !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
 			return nil, fmt.Errorf("field %.40q", line)
 		}
 		fields = append(fields, field{textproto.CanonicalMIMEHeaderKey(name), value})
@@ -277,42 +278,4 @@ func parseFields(fields []field, text string) ([]field, error) {
 func cutLine(text string) (line, rest string) {
 	line, rest, _ = strings.Cut(text, "\n")
 	return strings.TrimSuffix(line, "\r"), rest
-}
-
-func digits(s string) bool {
-	for i := range len(s) {
-		if s[i] < '0' || s[i] > '9' {
-			return false
-		}
-	}
-	return s != ""
-}
-
-// tokenBytes marks the bytes that may occur in a field's name (RFC 9110, 5.6.2).
-var tokenBytes = func() (set [256]bool) {
-	for c := '0'; c <= 'z'; c++ {
-		set[c] = '0' <= c && c <= '9' || 'A' <= c && c <= 'Z' || 'a' <= c
-	}
-	for _, c := range "!#$%&'*+-.^_`|~" {
-		set[c] = true
-	}
-	return set
-}()
-
-func validToken(s string) bool {
-	for i := range len(s) {
-		if !tokenBytes[s[i]] {
-			return false
-		}
-	}
-	return s != ""
-}
-
-func validValue(s string) bool {
-	for i := range len(s) {
-		if c := s[i]; c < ' ' && c != '\t' || c == 0x7f {
-			return false
-		}
-	}
-	return true
 }

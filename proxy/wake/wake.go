@@ -1,9 +1,9 @@
-// Package wake holds requests while the instance that they are for is brought up.
+// Package wake holds requests while their instance is brought up.
 //
-// However many requests wait for one instance, it is started once, under a context of
-// its own: one client that goes away takes nothing from the others, and when all have
-// gone the start is cancelled. The number of held requests is bounded, for each
-// instance and in all, and so is the time that each is held.
+// However many requests wait for an instance, it is started once, under a context of its own. So a
+// client that leaves does not disturb the others, and when all have left the start is cancelled. The
+// number of held requests is bounded, for each instance and in all, and so is the time that each is
+// held.
 package wake
 
 import (
@@ -20,12 +20,12 @@ const (
 	DefaultTotal       = 16384
 )
 
-// retryAfter is what a client is told when there is no room to wait.
+// retryAfter is the Retry-After of a request that there is no room to hold.
 const retryAfter = api.Duration(2 * time.Second)
 
 // Config says what a Queue waits for and how much may wait.
 type Config struct {
-	// Start brings the instance up and returns once it is, or why it is not.
+	// Start brings the instance up. It returns once that is up, or why it is not.
 	Start func(ctx context.Context, ref api.Ref) error
 	// PerInstance and Total bound the requests held at one time; 0 means the default.
 	PerInstance int
@@ -42,11 +42,11 @@ type Queue struct {
 	mu      sync.Mutex
 	calls   map[api.Ref]*call
 	waiting int
-	empty   chan struct{} // closed when waiting comes to zero; nil: nobody asked
+	empty   chan struct{} // closed when waiting comes to zero; nil unless AwaitEmpty waits
 	closed  bool
 }
 
-// call is one start and those who wait for it.
+// call is one start and the number of requests that wait for it.
 type call struct {
 	waiting int // guarded by Queue.mu
 	cancel  context.CancelFunc
@@ -77,14 +77,12 @@ func (q *Queue) Wait(ctx context.Context, ref api.Ref, limit time.Duration) erro
 		return err
 	}
 	defer q.leave(ref, c)
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case <-c.done:
 		return c.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-timer.C:
+	case <-time.After(limit):
 		return api.Errorf(api.CodeTimeout, "wait for instance %s: not up after %s", ref, limit)
 	}
 }
@@ -96,8 +94,8 @@ func (q *Queue) Waiting() int {
 	return q.waiting
 }
 
-// Settle returns when no request is held, or with ctx's cause.
-func (q *Queue) Settle(ctx context.Context) error {
+// AwaitEmpty returns when no request is held, or with ctx's cause.
+func (q *Queue) AwaitEmpty(ctx context.Context) error {
 	q.mu.Lock()
 	if q.waiting == 0 {
 		q.mu.Unlock()
@@ -116,8 +114,7 @@ func (q *Queue) Settle(ctx context.Context) error {
 	}
 }
 
-// Close ends every start and every wait and refuses new ones. It returns once no
-// start runs any more.
+// Close ends every start and every wait and refuses new ones. It returns once all starts have ended.
 func (q *Queue) Close() {
 	q.mu.Lock()
 	q.closed = true
@@ -133,11 +130,11 @@ func (q *Queue) join(ref api.Ref) (*call, error) {
 	c := q.calls[ref]
 	switch {
 	case q.closed:
-		return nil, refuse("the server is shutting down")
+		return nil, errUnavailable("the server is shutting down")
 	case q.waiting >= q.cfg.Total:
-		return nil, refuse("%d requests wait for instances already", q.waiting)
+		return nil, errUnavailable("%d requests wait for instances already", q.waiting)
 	case c != nil && c.waiting >= q.cfg.PerInstance:
-		return nil, refuse("%d requests wait for instance %s already", c.waiting, ref)
+		return nil, errUnavailable("%d requests wait for instance %s already", c.waiting, ref)
 	}
 	if c == nil {
 		c = q.start(ref)
@@ -147,7 +144,7 @@ func (q *Queue) join(ref api.Ref) (*call, error) {
 	return c, nil
 }
 
-func refuse(format string, args ...any) error {
+func errUnavailable(format string, args ...any) error {
 	err := api.Errorf(api.CodeUnavailable, format, args...)
 	err.RetryAfter = retryAfter
 	return err
@@ -162,7 +159,7 @@ func (q *Queue) start(ref api.Ref) *call {
 		defer cancel()
 		err := q.cfg.Start(ctx, ref)
 		if err != nil && q.ctx.Err() != nil {
-			err = refuse("the server is shutting down")
+			err = errUnavailable("the server is shutting down")
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
@@ -173,8 +170,8 @@ func (q *Queue) start(ref api.Ref) *call {
 	return c
 }
 
-// leave gives the place in the queue back. With the last one the start goes too, and
-// whoever comes next begins a new one.
+// leave gives back a place in the queue. The last one to leave cancels the start, and the next request
+// begins a new one.
 func (q *Queue) leave(ref api.Ref, c *call) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

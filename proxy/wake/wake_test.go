@@ -224,17 +224,17 @@ func TestSettle(t *testing.T) {
 		s := newStarter()
 		q := New(Config{Start: s.start})
 		defer q.Close()
-		if err := q.Settle(t.Context()); err != nil {
+		if err := q.AwaitEmpty(t.Context()); err != nil {
 			t.Errorf("settle with nobody waiting: %v", err)
 		}
 		out := waitAll(t.Context(), q, 2, time.Minute)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := q.Settle(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		if err := q.AwaitEmpty(ctx); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("settle with two waiting: %v", err)
 		}
 		settled := make(chan error, 1)
-		go func() { settled <- q.Settle(t.Context()) }()
+		go func() { settled <- q.AwaitEmpty(t.Context()) }()
 		s.release <- nil
 		for range 2 {
 			if err := <-out; err != nil {

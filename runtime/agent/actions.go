@@ -33,7 +33,7 @@ const (
 	doTerminate             // ask the process to end → exit …
 	doKill                  // end it for sure → exit …
 	doPutAway               // free what the run held, and purge the data if asked → ended
-	doAnswer                // let everybody go who waits for the instance to be up
+	doAnswer                // answer everybody who waits for the instance to be up
 	doComplain              // the event was impossible: a bug worth a line in the log
 )
 

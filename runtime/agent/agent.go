@@ -1,191 +1,51 @@
 // Package agent converges the instances that are placed on this node: it starts, wakes,
-// watches, restarts, puts to sleep and stops them, each by its own supervisor, which is
-// a pure state machine (see machine.go) and the goroutine that drives it.
+// watches, restarts, puts to sleep and stops them. Each has a supervisor of its own: a pure
+// state machine (machine.go) and the goroutine that drives it.
 //
 // An instance without a process has no supervisor, so that sleepers cost nothing.
-// DESIGN.md tells why things are the way they are.
+// DESIGN.md gives the reasons.
 package agent
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"math/rand/v2"
 	"os"
-	"runtime"
 	"sync"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/time/rate"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/runtime/driver"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/ports"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/slots"
+	"github.com/tenement-fleet/tenement/runtime/agent/users"
 )
-
-// Specs is the current local state: this node's share only.
-type Specs interface {
-	Assignment(ref api.Ref) (api.Assignment, bool)
-	Assigned(yield func(api.Assignment) bool)
-	// Exists reports whether there is such an instance, here or anywhere. One that is not
-	// assigned and exists has moved away.
-	Exists(ref api.Ref) bool
-}
-
-// Data fetches what instances have left on other nodes.
-type Data interface {
-	// Reach returns once the node of that id may be asked for the data. Its error is as
-	// Fetch's.
-	Reach(ctx context.Context, ref api.Ref, from string) error
-	// Fetch fills dir, which is empty, with the data that an instance has on the node of
-	// that id. An error that wraps ErrNoData says that there is nothing to be had from there
-	// any more. Any other is worth another try.
-	Fetch(ctx context.Context, ref api.Ref, from, dir string) error
-	// Await returns nil once nothing of an instance that needs no data from there can run on the node
-	// of that id any more. Any error is worth another try.
-	Await(ctx context.Context, ref api.Ref, from string) error
-}
-
-// ErrNoData is the end of an attempt to fetch data that nobody has.
-var ErrNoData = errors.New("the data is lost")
-
-// Gate is the traffic gate of each instance. Moving it never blocks for long and never
-// calls back.
-type Gate interface {
-	// Open: the instance accepts connections at ep; requests flow, waiting ones included.
-	Open(ref api.Ref, ep api.Endpoint)
-	// Sleep closes the gate; a request wakes the instance.
-	Sleep(ref api.Ref)
-	// Down closes the gate; requests for the instance wait, weighted ones go elsewhere.
-	Down(ref api.Ref)
-	// Hold closes the gate; requests are refused.
-	Hold(ref api.Ref)
-	// TryClose does what Sleep does, but only when no request is open and none has ended
-	// within idle. Otherwise it says how long it will be until that could be so.
-	TryClose(ref api.Ref, idle time.Duration) (wait time.Duration, closed bool)
-	// Drain waits until the accepted requests have finished, or ctx ends.
-	Drain(ctx context.Context, ref api.Ref) error
-}
-
-// Output captures what programs print.
-type Output interface {
-	// Open returns the write ends for a new run; the caller closes its copies.
-	Open(ref api.Ref) (stdout, stderr *os.File, err error)
-	// Attach resumes the capture of an adopted instance.
-	Attach(ref api.Ref) error
-	// Close ends the capture of a run that has ended, everything in the pipes included.
-	Close(ref api.Ref) error
-}
-
-// Readiness waits until a program accepts connections on the port or the socket.
-type Readiness interface {
-	// Wait takes a listener on the port for the program's when owns, which may be nil,
-	// says so of its inode.
-	Wait(ctx context.Context, port int, socket string, owns func(inode uint64) bool) (api.Endpoint, error)
-}
-
-// Checker checks an instance's health once; nil means healthy, and an error for which
-// [api.IsShortage] holds that nobody can tell. An empty path only connects.
-type Checker interface {
-	Check(ctx context.Context, ref api.Ref, ep api.Endpoint, path string) error
-}
-
-// Reporter hands observations to the cluster. When it returns nil, Specs shows them.
-type Reporter interface {
-	Report(ctx context.Context, reports []api.Report) error
-}
-
-// Config is what an Agent is made of. Every field without a stated default is required.
-type Config struct {
-	NodeID    string
-	DataDir   string // instances' data, {service}/{id}
-	RunDir    string // the records by which the next ten finds the processes
-	SocketDir string // instances' default sockets; its path should be short
-	Drivers   map[api.Isolation]driver.Driver
-	Specs     Specs
-	Gate      Gate
-	Output    Output
-	Readiness Readiness
-	Checker   Checker
-	Reporter  Reporter
-	Data      Data    // nil: instances have all their data here
-	Storage   Storage // nil: plain directories without quotas
-	Limits    Limits  // nil: instances take what they want
-	// Hindrance says what else holds a running program back, and what to do; "" for nothing. Nil:
-	// nothing ever does.
-	Hindrance func(api.Ref) string
-	// Hidden are paths that no program sees which has a root directory of its own: DataDir
-	// and whatever else is ten's.
-	Hidden []string
-
-	MaxStarts  int                   // concurrent starts, of one service three in four; 0 means the larger of 4 and 2×GOMAXPROCS
-	BootID     string                // names this boot of the machine; empty means the kernel's name
-	Getenv     func(string) string   // nil means os.Getenv
-	Now        func() time.Time      // nil means time.Now
-	Random     func() float64        // in [0, 1), spreads the health checks; nil means rand.Float64
-	Logger     *slog.Logger          // nil means none
-	Registerer prometheus.Registerer // nil means none
-}
-
-func (c *Config) setDefaults() error {
-	for name, missing := range map[string]bool{
-		"DataDir": c.DataDir == "", "RunDir": c.RunDir == "", "SocketDir": c.SocketDir == "",
-		"Specs": c.Specs == nil, "Gate": c.Gate == nil, "Output": c.Output == nil,
-		"Readiness": c.Readiness == nil, "Checker": c.Checker == nil, "Reporter": c.Reporter == nil,
-	} {
-		if missing {
-			return fmt.Errorf("create agent: Config.%s is not set", name)
-		}
-	}
-	if c.MaxStarts <= 0 {
-		c.MaxStarts = max(4, 2*runtime.GOMAXPROCS(0))
-	}
-	if c.BootID == "" {
-		c.BootID = bootID()
-	}
-	if c.Limits == nil {
-		c.Limits = noLimits{}
-	}
-	if c.Hindrance == nil {
-		c.Hindrance = func(api.Ref) string { return "" }
-	}
-	if c.Getenv == nil {
-		c.Getenv = os.Getenv
-	}
-	if c.Now == nil {
-		c.Now = time.Now
-	}
-	if c.Random == nil {
-		c.Random = rand.Float64
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	if c.Registerer == nil {
-		c.Registerer = prometheus.NewRegistry()
-	}
-	return nil
-}
 
 // Agent runs this node's instances.
 type Agent struct {
-	cfg      Config
-	data     *os.Root // DataDir
-	records  *records
-	fates    *fates
-	arrivals *arrivals
-	ports    *ports
-	slots    *slots // concurrent starts
-	fetches  *slots // concurrent fetches of data
-	reports  *reports
-	rolls    *rolls
-	pauses   pauses
-	metrics  *metrics
-	users    *users
-	// shortages bounds what is said of what ten itself lacks.
+	cfg       Config
+	data      *os.Root // DataDir
+	records   *records.File
+	ephemeral ephemeralMarks
+	transfers *transfers
+	changes   *changes
+	ports     *ports.Allocator
+	starts    *slots.Slots // concurrent starts
+	fetches   *slots.Slots // concurrent fetches of data
+	reports   *reports
+	rolls     *rolls
+	pauses    pauses
+	stills    stills
+	commands  commands
+	metrics   *metrics
+	users     *users.Users
+	// shortages bounds how often the log says that ten itself lacks something.
 	shortages rate.Sometimes
 	worked    sync.Map // api.Isolation: levels that have worked here
+	noted     sync.Map // service name: what checkStart found last
+	programs  sync.Map // service name: the path of its program at the last start
 
 	//nolint:containedctx // the life of every goroutine that the agent owns
 	ctx    context.Context
@@ -212,8 +72,9 @@ func New(cfg Config) (*Agent, error) {
 	}
 	a := &Agent{
 		cfg:         cfg,
-		slots:       newSlots(cfg.MaxStarts, shareOf(cfg.MaxStarts)),
-		fetches:     newSlots(fetchesAtOnce, fetchesAtOnce),
+		ports:       ports.New(),
+		starts:      slots.New(cfg.MaxStarts, max(1, cfg.MaxStarts-max(1, cfg.MaxStarts/4))),
+		fetches:     slots.New(fetchesAtOnce, fetchesAtOnce),
 		shortages:   rate.Sometimes{Interval: 10 * time.Second},
 		reports:     newReports(cfg.Reporter, cfg.Logger),
 		rolls:       &rolls{queues: make(map[string][]api.Ref)},
@@ -224,9 +85,6 @@ func New(cfg Config) (*Agent, error) {
 	if err := a.open(); err != nil {
 		return nil, errors.Join(fmt.Errorf("create agent: %w", err), a.closeFiles())
 	}
-	low, high := ephemeralPorts()
-	a.ports = newPorts(canListen, low, high, rand.N(maxPort)) //nolint:gosec // spreads, protects nothing
-	a.ports.claim = claimPort
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.wg.Go(func() { a.reports.run(a.ctx) })
 	return a, nil
@@ -236,19 +94,25 @@ func (a *Agent) open() (err error) {
 	if a.data, err = os.OpenRoot(a.cfg.DataDir); err != nil {
 		return err
 	}
-	if a.records, err = openRecords(a.cfg.RunDir); err != nil {
+	if a.records, err = records.Open(a.cfg.RunDir); err != nil {
 		return err
 	}
-	if a.fates, err = openFates(a.cfg.RunDir); err != nil {
+	if a.ephemeral, err = openEphemeralMarks(a.cfg.RunDir); err != nil {
+		return err
+	}
+	if a.stills.marked, err = openMarks(a.cfg.RunDir, ".frozen", false); err != nil {
 		return err
 	}
 	if a.cfg.Storage == nil {
 		a.cfg.Storage = plainStorage{a}
 	}
-	if a.arrivals, err = openArrivals(a.cfg.RunDir, a.data, a.cfg.Storage); err != nil {
+	if a.transfers, err = openTransfers(a.cfg.RunDir, a.data, a.cfg.Storage); err != nil {
 		return err
 	}
-	if a.users, err = openUsers(a.cfg.RunDir, a.data, a.cfg.DataDir); err != nil {
+	if a.changes, err = openChanges(a.cfg.RunDir, a.cfg.MaxStarts); err != nil {
+		return err
+	}
+	if a.users, err = users.Open(a.cfg.RunDir, a.data, a.cfg.DataDir); err != nil {
 		return err
 	}
 	a.metrics, err = newMetrics(a)
@@ -261,14 +125,15 @@ func (a *Agent) closeFiles() error {
 		errs = append(errs, a.data.Close())
 	}
 	if a.records != nil {
-		errs = append(errs, a.records.close())
+		errs = append(errs, a.records.Close())
 	}
 	return errors.Join(errs...)
 }
 
-// Changed says that an instance's assignment has changed, appeared or vanished. It may
-// be called too often, and returns at once.
+// Changed has the agent look at an instance's assignment, which has changed, appeared or vanished. It
+// may be called too often, and returns at once.
 func (a *Agent) Changed(ref api.Ref) {
+	a.reviewCommands(ref)
 	if asg, ok := a.cfg.Specs.Assignment(ref); ok {
 		a.converge(ref, asg)
 	} else {
@@ -276,10 +141,11 @@ func (a *Agent) Changed(ref api.Ref) {
 	}
 }
 
-// converge brings an instance to what is desired of it.
+// converge makes an instance what its assignment says.
 func (a *Agent) converge(ref api.Ref, asg api.Assignment) {
+	a.changes.review(ref, asg.Service)
 	if !asg.Leaving && a.dataOn(asg.Instance) == "" {
-		a.logError("data still marked as sent", ref, a.arrivals.newest(ref))
+		a.logError("data still marked as sent", ref, a.transfers.sent.set(ref, false))
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -289,13 +155,13 @@ func (a *Agent) converge(ref api.Ref, asg api.Assignment) {
 			return
 		}
 		if asg.Service.Persist() {
-			a.logError("data still marked as ephemeral", ref, a.fates.mark(ref, false))
+			a.logError("data still marked as ephemeral", ref, a.ephemeral.marked.set(ref, false))
 		}
 		if asg.Leaving {
 			return // there is nothing left to go on with
 		}
-		if o := a.lastObserved(ref, asg.Instance); a.dataOn(asg.Instance) == "" && settled(asg, o) {
-			a.moveGate(ref, restGate(asg, o), api.Endpoint{})
+		if o := a.lastObserved(ref, asg.Instance); a.dataOn(asg.Instance) == "" && asDesired(asg, o) {
+			a.moveGate(ref, gateAtRest(asg, o), api.Endpoint{})
 			return
 		}
 		s = a.supervise(ref, asg)
@@ -312,11 +178,11 @@ func (a *Agent) vanished(ref api.Ref) {
 	s := a.supervisors[ref]
 	if s == nil {
 		a.reports.forget(ref)
-		if a.fates.of(ref) == kept && !a.arrivals.marked(ref) {
+		if !a.ephemeral.any(ref) && !a.transfers.has(ref) {
 			a.logError("socket not removed", ref, a.removeSocketDir(ref))
 			return
 		}
-		s = a.supervise(ref, api.Assignment{Service: removedService(ref, a.fates.of(ref) != kept)})
+		s = a.supervise(ref, api.Assignment{Service: removedService(ref, a.ephemeral.any(ref))})
 	}
 	if s != nil {
 		s.post(s.sync)
@@ -371,24 +237,15 @@ func (a *Agent) Observed(ref api.Ref) (api.Observed, bool) {
 	return api.Observed{}, false
 }
 
-// Wake starts the instance unless it runs, and returns when its gate is open. However
-// many call, there is one start. The error is an *api.Error: CodeNotFound; CodeFailed
-// when it can't be started; CodeUnavailable when it is, or was meanwhile, stopped or put
-// to sleep, or ten is closing; CodeTimeout when it accepted no connections in time, or
-// ctx ended. The start goes on when ctx ends.
-func (a *Agent) Wake(ctx context.Context, ref api.Ref) error {
-	return a.ask(ctx, ref, onWake)
-}
-
-// Restart stops the instance, starts it, and returns when it accepts connections. One
-// that has no process is started. Errors are those of [Agent.Wake].
+// Restart stops the instance, if it runs, starts it, and returns when it accepts connections. Errors
+// are those of [Agent.Wake].
 func (a *Agent) Restart(ctx context.Context, ref api.Ref) error {
 	return a.ask(ctx, ref, onRestart)
 }
 
-// Sleep puts the instance to sleep because a user stops it, whether or not it is idle:
-// data that does not persist is removed. It returns when the instance's
-// process is gone. Whatever is desired, the next request wakes it.
+// Sleep puts the instance to sleep for a user, whether or not it is idle. Data that do not persist are
+// removed. Sleep returns when the instance's process is gone. The next request wakes the instance,
+// whatever is desired.
 func (a *Agent) Sleep(ctx context.Context, ref api.Ref) error {
 	return a.ask(ctx, ref, onStop)
 }
@@ -425,7 +282,7 @@ func (a *Agent) isRecovered() bool {
 	}
 }
 
-// post lets the instance's supervisor do f; there is one afterwards if there was none.
+// post has the instance's supervisor do f, a new one if there is none.
 func (a *Agent) post(ref api.Ref, f func(*supervisor)) error {
 	asg, ok := a.cfg.Specs.Assignment(ref)
 	if !ok {
@@ -452,7 +309,7 @@ func (a *Agent) AtRest(ref api.Ref) bool {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.supervisors[ref] == nil
+	return a.supervisors[ref] == nil && !a.commands.any(ref) && !a.changes.trying(ref)
 }
 
 func errClosing(ref api.Ref) error {
@@ -481,7 +338,7 @@ func (a *Agent) Close(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("close agent: %w", context.Cause(ctx))
 	}
-	a.ports.close()
+	a.ports.Close()
 	a.reports.flush(ctx)
 	a.metrics.unregister(a.cfg.Registerer)
 	if err := a.closeFiles(); err != nil {

@@ -32,7 +32,7 @@ func TestDeclaredRunning(t *testing.T) {
 			t.Errorf("observed %+v", o)
 		}
 		r := n.record(ref1)
-		if r == nil || r.Handle == nil || r.Endpoint == nil || r.Port < minPort || r.Port > maxPort {
+		if r == nil || r.Handle == nil || r.Endpoint == nil || r.Port < 30000 || r.Port > 40000 {
 			t.Errorf("recorded %+v", r)
 		}
 		time.Sleep(time.Second)
@@ -71,7 +71,7 @@ func TestDeclaredAtRest(t *testing.T) {
 func TestOneWake(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { time.Sleep(time.Second); return true })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { time.Sleep(time.Second); return true })
 		n.open()
 		n.want(ref1, api.DesiredAsleep)
 		var wg sync.WaitGroup
@@ -97,7 +97,7 @@ func TestOneWake(t *testing.T) {
 func TestWakeGivenUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { time.Sleep(5 * time.Second); return true })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { time.Sleep(5 * time.Second); return true })
 		n.open()
 		n.want(ref1, api.DesiredAsleep)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -128,7 +128,7 @@ func TestIdle(t *testing.T) {
 		n.expect(ref1, api.StateRunning, gateOpen)
 		time.Sleep(62 * time.Second)
 		o := n.expect(ref1, api.StateAsleep, gateAsleep)
-		if o.Desired != api.DesiredRunning || n.record(ref1) != nil || n.agent.ports.inUse() != 0 {
+		if o.Desired != api.DesiredRunning || n.record(ref1) != nil || n.agent.ports.InUse() != 0 {
 			t.Errorf("asleep: observed %+v, record %v", o, n.record(ref1))
 		}
 		if !n.hasData(ref1) || len(n.agent.supervisors) != 0 {
@@ -189,7 +189,7 @@ func TestDesired(t *testing.T) {
 func TestGrace(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(func(s *api.Service) { s.StopTimeout = api.Seconds(5) })
-		n.onTerm.set(func(*proc) {})
+		n.onTerm.set(func(*fakeProcess) {})
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateRunning, gateOpen)
@@ -211,7 +211,7 @@ func TestGrace(t *testing.T) {
 func TestWakeDuringStop(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onTerm.set(func(*proc) {})
+		n.onTerm.set(func(*fakeProcess) {})
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateRunning, gateOpen)
@@ -249,9 +249,9 @@ func stopDuringWake(t *testing.T, n *node, during string, d api.Desired) {
 	case "launching":
 		n.onStart.set(func(driver.Spec) error { <-release; return nil })
 	case "backoff":
-		n.onReady.set(func(_ context.Context, p *proc) bool { p.end(driver.Exit{Known: true, Code: 1}); return false })
+		n.onReady.set(func(_ context.Context, p *fakeProcess) bool { p.end(driver.Exit{Known: true, Code: 1}); return false })
 	default:
-		n.onReady.set(func(context.Context, *proc) bool { return false })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { return false })
 	}
 	n.open(func(c *Config) { c.MaxStarts = 1 })
 	n.want(ref2, api.DesiredAsleep)

@@ -12,11 +12,10 @@ import (
 // program's start and end.
 func BenchmarkWake(b *testing.B) {
 	n := newNode(b)
-	n.bench = true
+	n.bench, n.realPorts = true, true
 	n.put(func(*api.Service) {})
 	n.open(func(c *Config) { c.Logger = slog.New(slog.DiscardHandler) })
 	defer n.stop()
-	n.agent.ports.listen = canListen
 	n.want(ref1, api.DesiredAsleep)
 	var awake time.Duration
 	for b.Loop() {

@@ -13,10 +13,8 @@ func stay(*step)         {}
 func late(*step)         {}
 func impossible(s *step) { s.emit(action{do: doComplain}) }
 
-// agree: it already is as asked.
-func agree(s *step) { s.answer("") }
-
-func noteRunning(s *step) { s.Want = api.DesiredRunning }
+// answerOK: the instance already is as asked.
+func answerOK(s *step) { s.answer("") }
 
 // At rest.
 
@@ -25,17 +23,12 @@ func startAfresh(s *step) {
 	s.queue()
 }
 
-func startWanted(s *step) {
-	s.Want = api.DesiredRunning
-	startAfresh(s)
-}
-
 func startIfWanted(s *step) {
 	if s.Want == api.DesiredRunning {
 		startAfresh(s)
 		return
 	}
-	s.settle(toAsleep)
+	s.rest(toAsleep)
 	s.answer("")
 }
 
@@ -60,11 +53,11 @@ func startAfterDelay(s *step) {
 func sleepUnlessHeld(s *step) {
 	if s.Want != api.DesiredStopped {
 		s.Reason = ""
-		s.settle(toAsleep)
+		s.rest(toAsleep)
 	}
 }
 
-func stopToSleep(s *step) { s.restDiscarding() }
+func discardAsleep(s *step) { s.restDiscarding() }
 
 func stopUnlessHeld(s *step) {
 	if s.Want != api.DesiredStopped {
@@ -72,34 +65,26 @@ func stopUnlessHeld(s *step) {
 	}
 }
 
-func restAsleep(s *step) {
-	s.Want = api.DesiredAsleep
-	s.restDiscarding()
-}
-
 func restStopped(s *step) {
-	s.Want, s.Reason = api.DesiredStopped, ""
-	s.settle(toStopped)
+	s.Reason = ""
+	s.rest(toStopped)
 }
 
 func stopAtRest(s *step) {
-	s.Want, s.Reason = api.DesiredStopped, ""
+	s.Reason = ""
 	s.end(toStopped)
 }
 
-func removeAtRest(s *step) {
-	s.Want = wantGone
-	s.end(toGone)
-}
+func removeAtRest(s *step) { s.end(toGone) }
 
 func answerGone(s *step) { s.answerGone() }
 
-// adopt goes on with the process of an earlier ten, unless it must not run.
+// adopt goes on with the process of an earlier ten, unless that must not run.
 func adopt(s *step) {
 	if s.Fenced {
 		endFenced(s)
 	} else {
-		s.up(0)
+		s.startServing(0)
 	}
 }
 
@@ -116,17 +101,12 @@ func adoptStarting(s *step) {
 func leaveToSleep(s *step) {
 	s.answer(api.CodeUnavailable)
 	s.Reason = ""
-	s.settle(toAsleep)
+	s.rest(toAsleep)
 }
 
 func leaveAndDiscard(s *step) {
 	s.answer(api.CodeUnavailable)
 	s.restDiscarding()
-}
-
-func leaveAsleep(s *step) {
-	s.Want = api.DesiredAsleep
-	leaveAndDiscard(s)
 }
 
 func leaveStopped(s *step) {
@@ -154,7 +134,7 @@ func restartNow(s *step) {
 	retryNow(s)
 }
 
-// While the driver starts the program: its answer must be heard before anything else.
+// While the driver starts the program: nothing else happens before its answer.
 
 func abort(s *step, t target, code api.Code) {
 	if code != "" {
@@ -178,18 +158,11 @@ func abortAndDiscard(s *step) {
 	abortToSleep(s)
 }
 
-func abortAsleep(s *step) {
-	s.Want = api.DesiredAsleep
-	abortAndDiscard(s)
-}
-
 func abortStopped(s *step) {
-	s.Want = api.DesiredStopped
 	abort(s, toStopped, api.CodeUnavailable)
 }
 
 func abortGone(s *step) {
-	s.Want = wantGone
 	s.answerGone()
 	abort(s, toGone, "")
 }
@@ -201,9 +174,9 @@ func await(s *step) {
 	s.emit(action{do: doAwait})
 }
 
-// retryStart: nobody waits for a program that can't even be executed.
+// retryStart: requests don't wait for a program that can't even be executed.
 func retryStart(s *step) {
-	s.Reason, s.Unable = s.detail, true
+	s.Reason, s.Unable = s.detail, !s.Own
 	s.answer(api.CodeFailed)
 	if s.Short { // which costs the program none of its restarts
 		s.end(toRetry)
@@ -225,10 +198,10 @@ func withObstacle(reason, obstacle string) string {
 	return reason + ": " + obstacle
 }
 
-// endStarted: the start that was given up has come through all the same.
+// endStarted: the start succeeded although it was given up.
 func endStarted(s *step) {
 	s.enter(terminating)
-	s.tellToEnd()
+	s.askToEnd()
 }
 
 // While the program runs but does not accept connections.
@@ -253,27 +226,27 @@ func endAndDiscard(s *step) {
 	endToSleep(s)
 }
 
-func endAsleep(s *step) {
-	s.Want = api.DesiredAsleep
-	endAndDiscard(s)
-}
-
 func endStopped(s *step) {
-	s.Want = api.DesiredStopped
 	s.answer(api.CodeUnavailable)
 	s.terminate(toStopped)
 }
 
 func endGone(s *step) {
-	s.Want = wantGone
 	s.answerGone()
 	s.terminate(toGone)
 }
 
-func openUp(s *step) { s.up(s.Deadline.Sub(s.now)) }
+func openUp(s *step) { s.startServing(s.Deadline.Sub(s.now)) }
+
+func tooSlow(svc *api.Service) string {
+	return fmt.Sprintf("accepted no connections: startup_timeout allows %g s", svc.StartupTimeout.Std().Seconds())
+}
 
 func startupTimeout(s *step) {
-	s.Reason = withObstacle(fmt.Sprintf("accepted no connections within %s", s.Service.StartupTimeout), cmp.Or(s.Obstacle, s.detail))
+	s.Reason = cmp.Or(s.detail, tooSlow(s.Service)+"; raise it if the program needs longer")
+	if s.Obstacle != "" {
+		s.Reason = tooSlow(s.Service) + "; " + s.Obstacle
+	}
 	s.answer(api.CodeTimeout)
 	s.terminate(s.crash(false))
 }
@@ -293,18 +266,11 @@ func drainAndDiscard(s *step) {
 	s.drain(toAsleep)
 }
 
-func drainAsleep(s *step) {
-	s.Want = api.DesiredAsleep
-	drainAndDiscard(s)
-}
-
 func drainStopped(s *step) {
-	s.Want = api.DesiredStopped
 	s.drain(toStopped)
 }
 
 func drainGone(s *step) {
-	s.Want = wantGone
 	s.drain(toGone)
 }
 
@@ -319,7 +285,11 @@ func passCheck(s *step) {
 		s.Reason = ""
 	}
 	s.Healthy, s.Fails = true, 0
-	s.checkIn(s.Service.HealthInterval.Std())
+	interval := s.Service.HealthInterval
+	if svc := s.Service; unpromoted(svc) && s.now.Sub(s.WarmUntil) < svc.RolloutRules.WithDefaults().Trial.Std() {
+		interval = min(interval, api.Seconds(1)) // or the trial could end before the second check
+	}
+	s.checkIn(interval.Std())
 }
 
 func failCheck(s *step) {
@@ -338,11 +308,11 @@ func failCheck(s *step) {
 	}
 	s.aim(s.crash(false))
 	s.enter(unhealthy)
-	s.tellToEnd()
+	s.askToEnd()
 }
 
-// exitedWell and exitedBadly: the program has ended by itself. Who waits goes on
-// waiting when it will be started again.
+// exitedWell and exitedBadly: the program has ended by itself. If it will be started again, requests
+// go on waiting.
 func exitedWell(s *step)  { exited(s, true) }
 func exitedBadly(s *step) { exited(s, false) }
 
@@ -408,32 +378,28 @@ func stopDuringStop(s *step) {
 }
 
 func runningDuringStop(s *step) {
-	s.Want = api.DesiredRunning
 	if s.Next != toRetry {
 		s.Recent, s.Next = nil, toStart
 	}
 }
 
 func asleepDuringStop(s *step) {
-	s.Want = api.DesiredAsleep
 	s.discard()
 	s.answer(api.CodeUnavailable)
 	redirect(s, toAsleep)
 }
 
 func stoppedDuringStop(s *step) {
-	s.Want = api.DesiredStopped
 	s.answer(api.CodeUnavailable)
 	redirect(s, toStopped)
 }
 
 func goneDuringStop(s *step) {
-	s.Want = wantGone
 	s.answerGone()
 	redirect(s, toGone)
 }
 
-// redirect lets the stop lead to rest. The grace that has begun goes on.
+// redirect changes where the stop under way leads. The grace that has begun goes on.
 func redirect(s *step, t target) {
 	s.aim(t)
 	s.Reason = ""
@@ -444,10 +410,10 @@ func redirect(s *step, t target) {
 
 func drained(s *step) {
 	s.enter(terminating)
-	s.tellToEnd()
+	s.askToEnd()
 }
 
-// killLate repeats itself, so that whatever escapes one SIGKILL meets the next.
+// killLate comes again after the same time, for processes that escape the first SIGKILL.
 func killLate(s *step) {
 	s.Deadline = s.now.Add(s.Service.StopTimeout.Std())
 	s.emit(action{do: doKill})
@@ -466,7 +432,7 @@ func complete(s *step) {
 	s.Purge, s.Purging = false, false
 	switch s.Next {
 	case toAsleep, toStopped:
-		s.settle(s.Next)
+		s.rest(s.Next)
 	case toGone:
 		s.enter(gone)
 	case toStart:

@@ -4,8 +4,8 @@ import "github.com/tenement-fleet/tenement/api"
 
 // The cases that only a cluster of several nodes has.
 
-// The fence: an instance of a node that is cut off from the cluster, where it might be
-// taken for lost and be started elsewhere. It must have ended soon, so there is no draining.
+// The fence: this node is cut off from the cluster, which may take the instance for lost and start it
+// elsewhere. So the program has to end soon, without draining.
 
 // refuseFenced takes the place of all that would start something.
 func refuseFenced(s *step) { s.answer(api.CodeUnavailable) }
@@ -29,8 +29,8 @@ func endFenced(s *step) {
 	s.terminate(toStart)
 }
 
-// fenceStop lets the stop under way lead where it leads, but soon. Nobody waits for it:
-// where it leads may yet change to a start.
+// fenceStop bounds the stop under way. It answers those who wait, because the stop may yet lead to a
+// start.
 func fenceStop(s *step) {
 	s.answer(api.CodeUnavailable)
 	if by := s.now.Add(s.Service.StopTimeout.Std()); s.Deadline.After(by) {
@@ -60,8 +60,8 @@ func fetchFailed(s *step) {
 	}
 }
 
-// fetchLaunch, fetchStarting and fetchRunning: the program works on data that have
-// been left behind by those of another node.
+// fetchLaunch, fetchStarting and fetchRunning: the program works on old data; another node has newer
+// ones.
 func fetchLaunch(s *step)   { abort(s, toStart, "") }
 func fetchStarting(s *step) { s.terminate(toStart) }
 func fetchRunning(s *step)  { s.drain(toStart) }
@@ -87,19 +87,16 @@ func stopFetching(s *step) {
 }
 
 func wantRunningFetching(s *step) {
-	s.Want = api.DesiredRunning
 	s.Recent, s.Next = nil, toStart
 }
 
 func wantAsleepFetching(s *step) {
-	s.Want = api.DesiredAsleep
 	s.discard()
 	s.answer(api.CodeUnavailable)
 	s.Next = toAsleep
 }
 
 func wantStoppedFetching(s *step) {
-	s.Want = api.DesiredStopped
 	s.answer(api.CodeUnavailable)
 	s.aim(toStopped)
 }

@@ -48,7 +48,7 @@ func TestSent(t *testing.T) {
 				n.want(ref1, api.DesiredAsleep) // nobody had taken note of the move
 			}
 			n.open(d.config)
-			if n.agent.arrivals.wasSent(ref1) == back {
+			if n.agent.transfers.sent.has(ref1) == back {
 				t.Errorf("back: %t, still marked: %t", back, !back)
 			}
 			n.arrive(ref1, 3)
@@ -58,6 +58,21 @@ func TestSent(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestSentCopyOutlivesAFailover: the node that got the copy may have died before it made a replica.
+func TestSentCopyOutlivesAFailover(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		n.put(plain)
+		n.copy(t, ref1)
+		n.open((&fakeData{}).config, func(c *Config) { c.FailedOver = func(api.Ref) bool { return true } })
+		n.agent.Sent(ref1)
+		n.arrive(ref1, 3)
+		time.Sleep(time.Second)
+		if left := n.leftovers(t); n.who(ref1) != "theirs" || len(left) != 1 {
+			t.Errorf("it has %q, left are %v", n.who(ref1), left)
+		}
+	})
 }
 
 // TestArrivedAndLeft: what came here from elsewhere and sleeps keeps its data when it moves on,
@@ -82,8 +97,8 @@ func TestArrivedAndLeft(t *testing.T) {
 				n.open(d.config)
 			}
 			synctest.Wait()
-			if n.who(ref1) != "theirs" || n.agent.arrivals.marked(ref1) {
-				t.Errorf("away: %t: data %q, still noted as arrived: %t", away, n.who(ref1), n.agent.arrivals.marked(ref1))
+			if n.who(ref1) != "theirs" || n.agent.transfers.has(ref1) {
+				t.Errorf("away: %t: data %q, still noted as arrived: %t", away, n.who(ref1), n.agent.transfers.has(ref1))
 			}
 		})
 	}

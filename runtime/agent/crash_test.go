@@ -107,7 +107,7 @@ func TestStartFails(t *testing.T) {
 			t.Errorf("error %q does not say why", err)
 		}
 		n.expect(ref1, api.StateBackoff, gateDown)
-		if n.agent.ports.inUse() != 0 {
+		if n.agent.ports.InUse() != 0 {
 			t.Error("a port is left allocated")
 		}
 		n.onStart.set(nil)
@@ -183,7 +183,7 @@ func TestUnknownCommand(t *testing.T) {
 func TestStartupTimeout(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { return false })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { return false })
 		n.open()
 		n.want(ref1, api.DesiredAsleep)
 		began := time.Now()
@@ -193,7 +193,7 @@ func TestStartupTimeout(t *testing.T) {
 			t.Errorf("gave up after %s, want 10s", got)
 		}
 		o := n.expect(ref1, api.StateBackoff, gateDown)
-		if o.Reason != "accepted no connections within 10s" {
+		if o.Reason != "accepted no connections: startup_timeout allows 10 s; raise it if the program needs longer" {
 			t.Errorf("reason %q", o.Reason)
 		}
 	})
@@ -204,7 +204,7 @@ func TestStartupTimeout(t *testing.T) {
 func TestRestartWhileStarting(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(func(s *api.Service) { s.StartupTimeout = api.Duration(time.Hour) })
-		n.onReady.set(func(context.Context, *proc) bool { return n.started(ref1) > 1 })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { return n.started(ref1) > 1 })
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateStarting, gateDown)
@@ -222,7 +222,7 @@ func TestRestartWhileStarting(t *testing.T) {
 func TestCrashWhileStarting(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(_ context.Context, p *proc) bool {
+		n.onReady.set(func(_ context.Context, p *fakeProcess) bool {
 			if n.started(ref1) < 3 {
 				p.end(driver.Exit{Known: true, Code: 1})
 				return false

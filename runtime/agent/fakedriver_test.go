@@ -40,7 +40,7 @@ func (n *node) Start(ctx context.Context, spec driver.Spec) (driver.Process, err
 		n.t.Errorf("%s has two processes", spec.Ref)
 	}
 	n.starts[spec.Ref]++
-	p := &proc{node: n, spec: spec, pid: 1000 + len(n.procs), done: make(chan struct{})}
+	p := &fakeProcess{node: n, spec: spec, pid: 1000 + len(n.procs), done: make(chan struct{})}
 	n.procs[spec.Start], n.last[spec.Ref] = p, p
 	if !n.bench {
 		if err := os.WriteFile(filepath.Join(n.dataDir(spec.Ref), "written"), nil, 0o600); err != nil {
@@ -73,14 +73,14 @@ func (n *node) FindStart(_ context.Context, start string) (driver.Handle, error)
 	return p.Handle(), nil
 }
 
-func (p *proc) Handle() driver.Handle {
+func (p *fakeProcess) Handle() driver.Handle {
 	return driver.Handle{Driver: api.IsolationProcess, PID: p.pid, BootID: p.node.boot, Start: p.spec.Start}
 }
-func (p *proc) Done() <-chan struct{} { return p.done }
-func (p *proc) Exit() driver.Exit     { return p.exit }
-func (p *proc) Release()              {}
+func (p *fakeProcess) Done() <-chan struct{} { return p.done }
+func (p *fakeProcess) Exit() driver.Exit     { return p.exit }
+func (p *fakeProcess) Release()              {}
 
-func (p *proc) Terminate() error {
+func (p *fakeProcess) Terminate() error {
 	p.term.Store(true)
 	if f := p.node.onTerm.get(); f != nil {
 		f(p)
@@ -90,19 +90,19 @@ func (p *proc) Terminate() error {
 	return nil
 }
 
-func (p *proc) Kill() error {
+func (p *fakeProcess) Kill() error {
 	p.end(driver.Exit{Known: true, Code: 137, Signal: syscall.SIGKILL})
 	return nil
 }
 
-func (p *proc) end(e driver.Exit) {
+func (p *fakeProcess) end(e driver.Exit) {
 	p.once.Do(func() {
 		p.exit = e
 		close(p.done)
 	})
 }
 
-func (p *proc) alive() bool {
+func (p *fakeProcess) alive() bool {
 	select {
 	case <-p.done:
 		return false
@@ -121,7 +121,7 @@ func (n *node) crash(ref api.Ref) {
 	p.end(driver.Exit{Known: true, Code: 3})
 }
 
-func (n *node) process(ref api.Ref) *proc {
+func (n *node) process(ref api.Ref) *fakeProcess {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.last[ref]; p != nil && p.alive() {
@@ -152,7 +152,7 @@ func (n *node) Wait(ctx context.Context, port int, _ string, _ func(uint64) bool
 	return ep, ctx.Err()
 }
 
-func (n *node) onPort(port int) *proc {
+func (n *node) onPort(port int) *fakeProcess {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, p := range n.procs {

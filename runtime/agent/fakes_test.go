@@ -17,27 +17,27 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
 // node is a machine as the agent sees it. Its processes, state and gates outlive an
 // agent, so that a test can go on with the next one.
 type node struct {
-	t     testing.TB
-	dirs  string
-	boot  string
-	agent *Agent
-	bench bool // programs write nothing
-	// canListen is how ports are found to be free; nil: all are.
-	canListen func(port int) bool
+	t         testing.TB
+	dirs      string
+	boot      string
+	agent     *Agent
+	bench     bool // programs write nothing
+	realPorts bool // else all ports are free
 
 	mu       sync.Mutex
 	services map[string]*api.Service
 	told     map[api.Ref]*api.Service // instances whose service is to be another revision
 	insts    map[api.Ref]*api.Instance
 	revision uint64
-	procs    map[string]*proc // by start
-	last     map[api.Ref]*proc
+	procs    map[string]*fakeProcess // by start
+	last     map[api.Ref]*fakeProcess
 	starts   map[api.Ref]int
 	most     int // processes that were being started at once
 	starting int
@@ -50,10 +50,10 @@ type node struct {
 	log               strings.Builder
 
 	// How programs behave; nil means the obvious.
-	onStart   hook[func(spec driver.Spec) error]            // an error keeps the program from being executed
-	onTerm    hook[func(p *proc)]                           // default: it ends
-	onReady   hook[func(ctx context.Context, p *proc) bool] // default: it accepts connections at once
-	onCheck   hook[func(p *proc) error]
+	onStart   hook[func(spec driver.Spec) error]                   // an error keeps the program from being executed
+	onTerm    hook[func(p *fakeProcess)]                           // default: it ends
+	onReady   hook[func(ctx context.Context, p *fakeProcess) bool] // default: it accepts connections at once
+	onCheck   hook[func(p *fakeProcess) error]
 	onReport  hook[func([]api.Report) error]
 	onRecover hook[func()]
 }
@@ -77,7 +77,7 @@ type gate struct {
 	quiet    chan struct{} // closed when requests falls to 0
 }
 
-type proc struct {
+type fakeProcess struct {
 	node *node
 	spec driver.Spec
 	pid  int
@@ -91,7 +91,7 @@ func newNode(t testing.TB) *node {
 	return &node{
 		t: t, dirs: t.TempDir(), boot: "boot-1",
 		services: make(map[string]*api.Service), insts: make(map[api.Ref]*api.Instance),
-		procs: make(map[string]*proc), last: make(map[api.Ref]*proc), starts: make(map[api.Ref]int), gates: make(map[api.Ref]*gate),
+		procs: make(map[string]*fakeProcess), last: make(map[api.Ref]*fakeProcess), starts: make(map[api.Ref]int), gates: make(map[api.Ref]*gate),
 		elsewhere: make(map[api.Ref]bool), fenced: make(map[api.Ref]bool), told: make(map[api.Ref]*api.Service),
 	}
 }
@@ -114,8 +114,8 @@ func (n *node) open(change ...func(*Config)) *Agent {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if a.ports.listen = n.canListen; n.canListen == nil {
-		a.ports.listen = func(int) bool { return true }
+	if !n.realPorts {
+		a.ports.CanListen = func(int) bool { return true }
 	}
 	n.agent = a
 	if err := a.Recover(n.t.Context()); err != nil {
@@ -201,10 +201,8 @@ func (n *node) place(ref api.Ref, change func(*api.Instance)) {
 
 // tell has an instance run a revision of its service, as the leader does; nil: the promoted one.
 func (n *node) tell(ref api.Ref, svc *api.Service) {
-	n.mu.Lock()
-	n.told[ref] = svc
-	n.mu.Unlock()
 	n.place(ref, func(i *api.Instance) {
+		n.told[ref] = svc
 		if i.ServiceRevision = 0; svc != nil {
 			i.ServiceRevision = svc.Revision
 		}
@@ -416,18 +414,14 @@ func (n *node) hasData(ref api.Ref) bool {
 	return err == nil
 }
 
-func (n *node) record(ref api.Ref) *record {
+func (n *node) record(ref api.Ref) *records.Record {
 	n.t.Helper()
-	b, err := os.ReadFile(filepath.Join(n.dirs, "run", recordsFile))
+	all, err := records.Read(filepath.Join(n.dirs, "run"), func(_ int64, err error) { n.t.Fatal(err) })
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	for ; len(b) > 0; b = b[min(slotSize, len(b)):] {
-		r, err := parseSlot(b[:min(slotSize, len(b))])
-		if err != nil {
-			n.t.Fatal(err)
-		}
-		if r != nil && r.Ref == ref {
+	for _, r := range all {
+		if r.Ref == ref {
 			return r
 		}
 	}

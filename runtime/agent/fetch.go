@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/slots"
 )
 
 const (
@@ -18,11 +20,11 @@ const (
 	fetchRetryMax = 5 * time.Second
 )
 
-// dataOn returns the node from which an instance's data must be fetched, or, if there are none,
-// where an earlier program of it has to end first; "" for none.
+// dataOn returns the node from which an instance's data must be fetched. If there is nothing to fetch,
+// it returns the node on which an earlier program has to end first; "" for none.
 func (a *Agent) dataOn(i *api.Instance) string {
 	switch {
-	case i == nil || a.cfg.Data == nil || a.arrivals.isKnown(i.Ref(), i.Generation):
+	case i == nil || a.cfg.Data == nil || a.transfers.known(i.Ref(), i.Generation):
 		return ""
 	case i.DataNode != "" && i.DataNode != a.cfg.NodeID:
 		return i.DataNode
@@ -40,8 +42,8 @@ func (a *Agent) endingOn(i *api.Instance) string {
 }
 
 // fetch gets the instance's data from where they are, and then has it reported that they
-// are here until the cluster knows, which ends the phase. The program is not started
-// before: what it writes must not be taken for outdated by anybody.
+// are here until the cluster knows, which ends the phase. The program does not start before
+// that: nobody must take what it writes for outdated.
 func (s *supervisor) fetch() {
 	s.cancelFetch() // one for an earlier placement
 	seq, placement := s.phaseSeq, s.instance.Generation
@@ -53,18 +55,26 @@ func (s *supervisor) fetch() {
 			}
 		})
 	}
-	f := fetch{agent: s.agent, ref: s.ref, from: s.m.DataOn, generation: placement, persist: s.m.Service.Persist(), fence: fences(s.m.Service), noData: s.noData}
-	f.ending = s.agent.endingOn(s.instance)
-	f.endOnly = f.ending != "" && s.instance.DataNode != f.from
-	s.turn = s.agent.fetches.turn(s.ref.Service, len(s.up) > 0)
-	f.turn = s.turn
+	f := fetch{agent: s.agent, ref: s.ref, from: s.m.DataOn, generation: placement, persist: s.m.Service.Persist(), fence: needsLease(s.m.Service), noData: s.noData}
+	if ending := s.agent.endingOn(s.instance); ending != "" {
+		f.ends = append(f.ends, ending)
+		f.endOnly = s.instance.DataNode != f.from
+	}
+	if !f.persist && f.from != api.DataNone {
+		f.endOnly = true
+		if !slices.Contains(f.ends, f.from) {
+			f.ends = append(f.ends, f.from)
+		}
+	}
+	f.turn = s.agent.fetches.Turn(s.ref.Service, len(s.up) > 0)
+	s.turn = f.turn
 	f.say = func(reason string) { inPhase(func() { s.m.Reason = reason }) }
 	s.m.Reason = f.what()
 	s.cancelFetch = s.inBackground(func(ctx context.Context) {
 		if f.run(ctx) == nil {
 			inPhase(func() {
 				s.dataHere = placement
-				if strings.HasPrefix(s.m.Reason, f.what()) { // no longer
+				if strings.HasPrefix(s.m.Reason, f.what()) { // that is over
 					s.m.Reason = ""
 				}
 			})
@@ -79,38 +89,41 @@ type fetch struct {
 	from       string
 	generation uint64
 	persist    bool
-	fence      bool   // it must have ended there
-	noData     bool   // there is nothing to keep there
-	ending     string // the node where an earlier program has to end first; empty: none
-	endOnly    bool   // there is nothing else to do
-	turn       *turn
+	fence      bool     // programs must have ended on the nodes of ends
+	ends       []string // the nodes on which earlier programs have to end first
+	endOnly    bool     // there is nothing to fetch afterwards
+	noData     bool     // there is nothing to keep where the data are
+	turn       *slots.Turn
 	say        func(reason string)
 }
 
 // what says what is being done.
 func (f *fetch) what() string {
-	if f.ending != "" {
-		return "waiting until it has ended on node " + f.ending
-	}
-	if f.from == api.DataNone {
+	switch {
+	case len(f.ends) > 0:
+		return "waiting until it has ended on node " + f.ends[0]
+	case f.from == api.DataNone:
 		return "starting without data"
-	}
-	if f.persist {
+	case strings.HasPrefix(f.from, api.DataInBackup):
+		return "fetching its data from a backup"
+	default:
 		return "fetching its data from node " + f.from
 	}
-	return "waiting until it has ended on node " + f.from
 }
 
 // run returns nil once everything that can be had is here.
 func (f *fetch) run(ctx context.Context) error {
-	notes := f.agent.arrivals
-	release, err := notes.acquire(ctx, f.ref)
+	if err := f.agent.commands.end(ctx, f.ref, errCommandMoves); err != nil {
+		return err
+	}
+	transfers := f.agent.transfers
+	unlock, err := transfers.dirs.Lock(ctx, f.ref)
 	if err != nil {
 		return err
 	}
-	defer release()
-	if notes.has(f.ref, f.generation) { // perhaps not in its place yet
-		return notes.swap(f.ref)
+	defer unlock()
+	if transfers.fetched(f.ref, f.generation) { // perhaps not in its place yet
+		return transfers.swap(f.ref)
 	}
 	for wait := fetchRetry; ; wait = min(2*wait, fetchRetryMax) {
 		err := f.attempt(ctx)
@@ -132,16 +145,26 @@ func (f *fetch) run(ctx context.Context) error {
 }
 
 func (f *fetch) attempt(ctx context.Context) error {
-	if f.ending != "" {
-		if done, err := f.awaitEnding(ctx); done || err != nil {
-			return err
+	if err := f.agent.undo(ctx, f.ref); err != nil {
+		return err
+	}
+	if err := errors.Join(f.agent.dropChange(f.ref), f.agent.changes.forgetRan(f.ref)); err != nil { // they are about older data
+		return err
+	}
+	for len(f.ends) > 0 {
+		if f.fence {
+			if err := f.agent.cfg.Data.Await(ctx, f.ref, f.ends[0]); err != nil {
+				return err
+			}
 		}
+		if f.endOnly && len(f.ends) == 1 {
+			return f.startHere()
+		}
+		f.ends = f.ends[1:]
+		f.say(f.what())
 	}
 	if f.from == api.DataNone {
-		return f.agent.arrivals.startEmpty(f.ref, f.generation)
-	}
-	if !f.persist {
-		return f.await(ctx)
+		return f.agent.transfers.leaveLocal(f.ref, f.generation)
 	}
 	// Before there is a slot: nobody else is to wait for a node that is down.
 	if err := f.agent.cfg.Data.Reach(ctx, f.ref, f.from); errors.Is(err, ErrNoData) {
@@ -149,11 +172,11 @@ func (f *fetch) attempt(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	if err := f.turn.acquire(ctx); err != nil {
+	if err := f.turn.Acquire(ctx); err != nil {
 		return err
 	}
-	defer f.agent.fetches.release(f.ref.Service)
-	incoming, err := f.agent.arrivals.begin(f.ref, f.generation)
+	defer f.agent.fetches.Release(f.ref.Service)
+	incoming, err := f.agent.transfers.begin(f.ref, f.generation)
 	if err != nil {
 		return err
 	}
@@ -166,45 +189,34 @@ func (f *fetch) attempt(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	return f.agent.arrivals.finish(f.ref, f.generation)
+	return f.finish()
 }
 
-// awaitEnding waits for the end of an earlier program, and reports whether there is nothing else
-// to do.
-func (f *fetch) awaitEnding(ctx context.Context) (done bool, err error) {
-	if f.fence {
-		if err := f.agent.cfg.Data.Await(ctx, f.ref, f.ending); err != nil {
-			return false, err
-		}
-	}
-	switch {
-	case !f.endOnly:
-		f.ending = ""
-		f.say(f.what())
-	case f.persist:
-		_, err = f.agent.arrivals.giveUp(f.ref, f.generation)
-	default:
-		err = f.agent.arrivals.startAnew(f.ref, f.generation)
-	}
-	return f.endOnly, err
-}
-
-// await lets an instance that keeps no data start, with nothing: one that must never run
-// twice when it has ended where it was.
-func (f *fetch) await(ctx context.Context) error {
-	if f.fence {
-		if err := f.agent.cfg.Data.Await(ctx, f.ref, f.from); err != nil {
+// finish puts the fetched data in their place. Data from a backup or a replica may be older than a copy
+// that this node once sent away, so that copy is set aside instead of removed.
+func (f *fetch) finish() error {
+	if strings.HasPrefix(f.from, api.DataInBackup) || f.agent.cfg.FailedOver(f.ref) {
+		if err := f.agent.transfers.sent.set(f.ref, false); err != nil {
 			return err
 		}
 	}
-	return f.agent.arrivals.startAnew(f.ref, f.generation)
+	return f.agent.transfers.finish(f.ref, f.generation)
 }
 
-// goWithout lets the instance start with nothing, or with what this node had when it was
-// lost itself. So it is for one that had stored nothing, or whose on_disconnect is
-// "replace-empty", and when its former node was removed.
+// startHere has the instance start with what is here if it keeps its data, and else with nothing.
+func (f *fetch) startHere() error {
+	if !f.persist {
+		return f.agent.transfers.removeLocal(f.ref, f.generation)
+	}
+	_, err := f.agent.transfers.keepLocal(f.ref, f.generation)
+	return err
+}
+
+// goWithout lets the instance start with nothing, or with what this node had when it was lost itself.
+// That happens to an instance that had stored nothing, to one whose on_disconnect is "replace-empty",
+// and when the former node was removed.
 func (f *fetch) goWithout(cause error) error {
-	left, err := f.agent.arrivals.giveUp(f.ref, f.generation)
+	left, err := f.agent.transfers.keepLocal(f.ref, f.generation)
 	if err != nil {
 		return err
 	}

@@ -358,7 +358,7 @@ func TestFetchChanges(t *testing.T) {
 					t.Errorf("left over: %v", left)
 				}
 				if name != "placed anew" {
-					if n.started(ref1) != 0 || n.agent.arrivals.marked(ref1) {
+					if n.started(ref1) != 0 || n.agent.transfers.has(ref1) {
 						t.Error("it was started, or is still expected")
 					}
 					return
@@ -374,25 +374,25 @@ func TestFetchChanges(t *testing.T) {
 // TestFetchInterrupted: ten is killed at each step of an arrival; the next one comes to
 // the same end, and never takes a part, or what was here before, for the whole.
 func TestFetchInterrupted(t *testing.T) {
-	full := func(t *testing.T, a *arrivals) {
+	full := func(t *testing.T, a *transfers) {
 		incoming, err := a.begin(ref1, 2)
 		if err := errors.Join(err, a.data.WriteFile(incoming+"/who", []byte("theirs"), 0o600)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	fetched := arrival{Generation: 2, Fetched: true}
+	fetched := transfer{Generation: 2, Fetched: true}
 	for name, c := range map[string]struct {
-		until   func(t *testing.T, a *arrivals) error
+		until   func(t *testing.T, a *transfers) error
 		fetches int32
 	}{
-		"noted":    {func(_ *testing.T, a *arrivals) error { return a.set(ref1, arrival{Generation: 2}) }, 1},
-		"half":     {func(t *testing.T, a *arrivals) error { full(t, a); return nil }, 1},
-		"complete": {func(t *testing.T, a *arrivals) error { full(t, a); return a.set(ref1, fetched) }, 0},
-		"made way": {func(t *testing.T, a *arrivals) error {
+		"noted":    {func(_ *testing.T, a *transfers) error { return a.set(ref1, transfer{Generation: 2}) }, 1},
+		"half":     {func(t *testing.T, a *transfers) error { full(t, a); return nil }, 1},
+		"complete": {func(t *testing.T, a *transfers) error { full(t, a); return a.set(ref1, fetched) }, 0},
+		"made way": {func(t *testing.T, a *transfers) error {
 			full(t, a)
 			return errors.Join(a.set(ref1, fetched), a.makeWay(ref1))
 		}, 0},
-		"in place": {func(t *testing.T, a *arrivals) error { full(t, a); return a.finish(ref1, 2) }, 0},
+		"in place": {func(t *testing.T, a *transfers) error { full(t, a); return a.finish(ref1, 2) }, 0},
 	} {
 		for _, stale := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, stale: %t", name, stale), func(t *testing.T) {
@@ -403,7 +403,7 @@ func TestFetchInterrupted(t *testing.T) {
 						n.stale(t, ref1)
 					}
 					n.open(d.config)
-					if err := c.until(t, n.agent.arrivals); err != nil {
+					if err := c.until(t, n.agent.transfers); err != nil {
 						t.Fatal(err)
 					}
 					n.stop()
@@ -482,7 +482,7 @@ func TestRequestedFirst(t *testing.T) {
 		d := &fakeData{}
 		d.fetch.set(func(context.Context, string) error { time.Sleep(time.Second); return nil })
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { time.Sleep(time.Second); return true })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { time.Sleep(time.Second); return true })
 		n.open(d.config, func(c *Config) { c.MaxStarts = 1 })
 		for i := range 40 {
 			n.arrive(api.Ref{Service: "web", ID: fmt.Sprint("i", i)}, 2)

@@ -25,7 +25,7 @@ func TestHealth(t *testing.T) {
 			t.Error("not healthy after its first check, which is made at once")
 		}
 		old := n.process(ref1)
-		n.onCheck.set(func(*proc) error { return errNo })
+		n.onCheck.set(func(*fakeProcess) error { return errNo })
 		time.Sleep(12 * time.Second)
 		if o := n.expect(ref1, api.StateDegraded, gateOpen); o.Healthy || o.Reason != "no" {
 			t.Errorf("observed %+v", o)
@@ -35,8 +35,8 @@ func TestHealth(t *testing.T) {
 		if o := n.expect(ref1, api.StateRunning, gateOpen); !o.Healthy || o.Reason != "" {
 			t.Errorf("observed %+v", o)
 		}
-		n.onCheck.set(func(*proc) error { return errNo })
-		n.onTerm.set(func(*proc) {})
+		n.onCheck.set(func(*fakeProcess) error { return errNo })
+		n.onTerm.set(func(*fakeProcess) {})
 		time.Sleep(33 * time.Second)
 		n.expect(ref1, api.StateUnhealthy, gateDown)
 		if !old.term.Load() {
@@ -60,7 +60,7 @@ func TestShortage(t *testing.T) {
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateRunning, gateOpen)
 		short := os.NewSyscallError("socket", syscall.EMFILE)
-		n.onCheck.set(func(*proc) error { return fmt.Errorf("get /up: %w", short) })
+		n.onCheck.set(func(*fakeProcess) error { return fmt.Errorf("get /up: %w", short) })
 		time.Sleep(10 * time.Minute)
 		if o := n.expect(ref1, api.StateRunning, gateOpen); !o.Healthy || o.Restarts != 0 {
 			t.Errorf("observed %+v", o)
@@ -82,7 +82,7 @@ func TestWarmUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(withHealth)
 		checks := 0
-		n.onCheck.set(func(*proc) error {
+		n.onCheck.set(func(*fakeProcess) error {
 			checks++
 			if checks < 5 {
 				return errNo
@@ -105,7 +105,7 @@ func TestWarmUp(t *testing.T) {
 func TestNeverHealthy(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(func(s *api.Service) { s.Health, s.HealthInterval = "/up", api.Seconds(1) })
-		n.onCheck.set(func(*proc) error { return errNo })
+		n.onCheck.set(func(*fakeProcess) error { return errNo })
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		time.Sleep(9 * time.Second)
@@ -123,7 +123,7 @@ func TestNeverHealthy(t *testing.T) {
 func TestChecksAreNoRequests(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		checks := 0
-		n.onCheck.set(func(*proc) error { checks++; return nil })
+		n.onCheck.set(func(*fakeProcess) error { checks++; return nil })
 		n.put(func(s *api.Service) { s.Health, s.IdleTimeout = "/up", api.Seconds(60) })
 		n.open()
 		n.want(ref1, api.DesiredRunning)
@@ -144,7 +144,7 @@ func TestChecksSpread(t *testing.T) {
 	for random, want := range map[float64]time.Duration{0: 9 * time.Second, 0.5: 10 * time.Second, 0.75: 10500 * time.Millisecond} {
 		inBubble(t, func(t *testing.T, n *node) {
 			var checks []time.Time
-			n.onCheck.set(func(*proc) error { checks = append(checks, time.Now()); return nil })
+			n.onCheck.set(func(*fakeProcess) error { checks = append(checks, time.Now()); return nil })
 			n.put(withHealth)
 			n.open(func(c *Config) { c.Random = func() float64 { return random } })
 			n.want(ref1, api.DesiredRunning)

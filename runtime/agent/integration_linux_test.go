@@ -54,7 +54,7 @@ func (n *realNode) awaitLog(text string) {
 	}
 }
 
-func newRealNode(t *testing.T) *realNode {
+func newRealNode(t testing.TB) *realNode {
 	t.Helper()
 	drv, err := process.New()
 	if err == nil {
@@ -67,7 +67,7 @@ func newRealNode(t *testing.T) *realNode {
 		node: newNode(t), driver: drv, readiness: health.NewReadiness(health.Config{}),
 		opened: make(chan api.Endpoint, 1000), lines: make(lines, 1000),
 	}
-	n.boot, n.canListen = "", canListen
+	n.boot, n.realPorts = "", true
 	t.Cleanup(func() {
 		if err := errors.Join(n.agent.StopAll(context.Background()), n.agent.Close(context.Background()), n.readiness.Close()); err != nil {
 			t.Error(err)

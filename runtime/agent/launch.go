@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -11,20 +12,35 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/limits"
 )
 
 // run is one run of a program: from before its start until everything is put away.
 type run struct {
-	rec  record
+	rec  records.Record
 	proc driver.Process // nil unless it runs
-	// noData is set while it is known that nothing has been stored; stored is told the end of that.
+	// noData is set while the run is known to have stored nothing; stored is called when it has.
 	noData atomic.Bool
 	stored func()
+	// freezes counts freezes and thaws, so it is odd while the program is frozen.
+	freezes atomic.Uint64
+
+	began     time.Time
+	endView   func() // see refreshView
+	refusal   string // see supervisor.refusal
+	unhealthy string // why the program of a trial has not passed its check
+
+	// An adopted run has none of these.
+	svc   *api.Service
+	spec  driver.Spec
+	app   app
+	short []form
+	note  string // why data of the original were not moved
 }
 
-// launchResult is a started program, or why it was not started and what is left of it.
+// launchResult is a started program; or why it was not started, and what is left of the attempt.
 type launchResult struct {
 	run *run
 	err error
@@ -34,11 +50,11 @@ type launchResult struct {
 func (s *supervisor) do(a action, ev event) {
 	switch a.do {
 	case doGate:
-		var ep api.Endpoint
 		if a.gate == gateOpen {
-			ep = *s.run.rec.Endpoint
+			s.openGate()
+		} else {
+			s.agent.moveGate(s.ref, a.gate, api.Endpoint{})
 		}
-		s.agent.moveGate(s.ref, a.gate, ep)
 	case doFetch:
 		s.fetch()
 	case doQueue:
@@ -64,59 +80,45 @@ func (s *supervisor) do(a action, ev event) {
 	}
 }
 
-// queue waits for a start slot. One that comes when nobody waits any more is given back.
-func (s *supervisor) queue() {
-	seq, slots, service := s.phaseSeq, s.agent.slots, s.ref.Service
-	mine := slots.turn(service, len(s.up) > 0)
-	s.turn = mine
-	granted := func() {
-		if s.phaseSeq != seq {
-			slots.release(service)
-			return
-		}
-		s.slot = true
-		s.handle(onGranted, "")
-	}
-	paused := s.agent.pauses.of(s.ref)
-	if paused == nil && mine.tryAcquire() {
-		s.post(granted)
-		return
-	}
-	s.inBackground(func(ctx context.Context) {
-		if paused.wait(ctx) == nil && mine.acquire(ctx) == nil && !s.post(granted) {
-			slots.release(service)
-		}
-	})
-}
-
 // launch has the program started; the answer comes through s.launched.
 func (s *supervisor) launch() {
-	svc := s.m.Service
+	svc, fit, err := s.m.Service, s.fitting(), cmp.Or(s.incomplete, s.unfetched)
 	s.revision, s.sum, s.checked, s.hits = svc.Revision, specSum(svc), svc.Revision, limits.Hits{}
-	s.hindered = ""
-	rec := record{
+	s.hindered, s.settings = "", s.instance.SettingsRevision()
+	rec := records.Record{
 		Ref: s.ref, BootID: s.agent.cfg.BootID, Start: rand.Text(), Driver: svc.Isolation,
 		ServiceRevision: svc.Revision, SpecSum: s.sum, StopTimeout: svc.StopTimeout,
-		Restarts: s.m.Restarts, Recent: s.m.Recent, Ephemeral: !svc.Persist(), Fence: fences(svc),
+		Restarts: s.m.Restarts, Recent: s.m.Recent, Ephemeral: !svc.Persist(), Fence: needsLease(svc), Program: svc.Program(),
 	}
 	answer := make(chan launchResult, 1)
 	s.launched = answer
 	s.inBackground(func(ctx context.Context) {
-		ctx, cancel := context.WithTimeout(ctx, svc.StartupTimeout.Std())
-		defer cancel()
 		r := s.newRun(rec)
-		answer <- launchResult{run: r, err: s.agent.launch(ctx, svc, r)}
+		if err == nil {
+			r.rec.Trial, err = fit.run(ctx)
+		}
+		if err == nil {
+			err = s.agent.launch(ctx, svc, r)
+		}
+		answer <- launchResult{run: r, err: err}
 	})
 }
 
 func (s *supervisor) onLaunched(r launchResult) {
 	s.launched, s.run = nil, r.run
-	s.m.Short = api.IsShortage(r.err) || errors.Is(r.err, syscall.EAGAIN) // of processes, that is
+	s.m.Short = api.IsShortage(r.err) || errors.Is(r.err, syscall.EAGAIN) // a shortage of processes
+	s.m.Trial, s.m.Own, s.run.rec.Proving = r.run.rec.Trial || s.unfetched != nil, r.run.rec.Trial || s.incomplete != nil, s.proving
+	if s.proving {
+		s.saveRecord()
+	}
+	if s.m.Phase == launching {
+		s.m.Reason = "" // the last step of its fitting
+	}
 	detail := ""
-	s.markFence() // it may have changed meanwhile
+	s.recordFence() // it may have changed meanwhile
 	if r.err != nil {
 		s.agent.cfg.Logger.Warn("start failed", "instance", s.ref, "error", r.err)
-		detail = strings.TrimPrefix(r.err.Error(), "start "+s.ref.String()+": ") // said by whoever shows it
+		detail = strings.TrimPrefix(r.err.Error(), "start "+s.ref.String()+": ") // which those who show it say
 	}
 	if errors.Is(r.err, errFenced) {
 		s.sync() // as soon as that is known, nothing else is to be said of the start
@@ -124,6 +126,7 @@ func (s *supervisor) onLaunched(r launchResult) {
 	switch {
 	case r.err == nil:
 		s.exitCode = nil
+		s.refreshView()
 		s.handle(onStarted, "")
 	case errors.Is(r.err, driver.ErrUnsupported):
 		s.handle(onStartRefused, detail)
@@ -132,8 +135,8 @@ func (s *supervisor) onLaunched(r launchResult) {
 	}
 }
 
-// launch prepares and starts the program of a run, whose record is on disk before the
-// program exists. What is left of a start that failed, putAway frees.
+// launch prepares and starts the program of a run. The record is on disk before the program exists.
+// After a failure, putAway frees what is left.
 func (a *Agent) launch(ctx context.Context, svc *api.Service, r *run) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("prepare program: %w", err)
@@ -144,39 +147,32 @@ func (a *Agent) launch(ctx context.Context, svc *api.Service, r *run) error {
 		return err
 	}
 	r.rec.Driver = drv.Name()
-	port, err := a.ports.take()
+	if r.app, err = a.appOf(ctx, ref, svc, &r.rec); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, svc.StartupTimeout.Std())
+	defer cancel()
+	port, err := a.ports.TakeFixed(svc.Port)
 	if err != nil {
 		return err
 	}
 	r.rec.Port = port
-	arrived, err := a.arrivals.acquire(ctx, ref) // a fetch that was called off may not have ended yet
+	unlock, err := a.transfers.dirs.Lock(ctx, ref) // a fetch that was called off may not have ended yet
 	if err != nil {
 		return fmt.Errorf("prepare program: %w", err)
 	}
-	defer arrived()
-	if err := a.arrivals.known(ref); err != nil { // what is written from now on must not pass for a copy
-		return fmt.Errorf("prepare program: %w", err)
-	}
-	if err := a.prepareData(ctx, svc, r); err != nil {
+	defer unlock()
+	if err := a.prepareData(ctx, ref, svc); err != nil {
 		return err
 	}
-	p, err := a.prepare(ref, svc, port)
-	if err != nil {
-		return err
-	}
-	r.rec.Socket = p.pinned
-	a.watchData(r)
-	spec, err := a.spec(ref, svc, p, r.rec.Start)
-	if err == nil {
-		err = a.confine(ref, svc, p, drv, &spec)
-	}
-	if err != nil {
-		return fmt.Errorf("prepare program: %w", err)
-	}
+	spec, err := a.prepareProgram(svc, drv, r)
 	if spec.Cgroup != nil {
 		defer spec.Cgroup.Close() //nolint:errcheck // a directory
 	}
-	if err := a.records.save(&r.rec); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := a.records.Save(&r.rec); err != nil {
 		return err
 	}
 	spec.Stdout, spec.Stderr, err = a.cfg.Output.Open(ref)
@@ -189,19 +185,48 @@ func (a *Agent) launch(ctx context.Context, svc *api.Service, r *run) error {
 		return err
 	}
 	r.proc = proc
-	a.endIfFenced(r)
+	a.killIfFenced(r)
 	handle := proc.Handle()
 	r.rec.Handle = &handle
-	if err := a.records.save(&r.rec); err != nil {
+	if err := a.records.Save(&r.rec); err != nil {
 		// The intent is on disk: the next ten would find the process by its Start.
 		a.cfg.Logger.Error("handle not recorded", "instance", ref, "error", err)
 	}
 	return nil
 }
 
-// start starts a program, which never goes on without its limits.
-func (a *Agent) start(ctx context.Context, drv driver.Driver, svc *api.Service, spec driver.Spec, r *record) (driver.Process, error) {
-	if a.fenced(r) {
+// prepareProgram puts the instance's data in place and returns what the driver is to start. The caller
+// closes spec.Cgroup, also after an error.
+func (a *Agent) prepareProgram(svc *api.Service, drv driver.Driver, r *run) (spec driver.Spec, err error) {
+	ref := r.rec.Ref
+	p, err := a.prepare(ref, svc, r.rec.Port)
+	if err != nil {
+		return spec, err
+	}
+	r.rec.Socket, p.app = p.pinned, r.app
+	if r.note, err = a.moveOriginal(ref, svc, p); err != nil {
+		return spec, fmt.Errorf("move data of the original tenement: %w", err)
+	} else if r.note != "" {
+		a.cfg.Logger.Warn(r.note, "instance", ref)
+	}
+	a.watchData(r)
+	if spec, err = a.spec(ref, svc, p, r.rec.Start); err == nil {
+		err = a.confine(ref, svc, p, drv, &spec)
+	}
+	if err == nil {
+		err = a.seedWritable(svc, p, &spec)
+	}
+	if err != nil {
+		return spec, fmt.Errorf("prepare program: %w", err)
+	}
+	a.checkStart(svc, p, drv, &spec)
+	r.svc, r.spec, r.short = svc, spec, p.short
+	return spec, nil
+}
+
+// start starts a program, and ends it again if its limits can't be applied.
+func (a *Agent) start(ctx context.Context, drv driver.Driver, svc *api.Service, spec driver.Spec, r *records.Record) (driver.Process, error) {
+	if a.lacksLease(r) {
 		return nil, errFenced
 	}
 	proc, err := drv.Start(ctx, spec)
@@ -217,40 +242,49 @@ func (a *Agent) start(ctx context.Context, drv driver.Driver, svc *api.Service, 
 	return proc, nil
 }
 
-// prepareData makes the data directory, anew if it was to be removed.
-func (a *Agent) prepareData(ctx context.Context, svc *api.Service, r *run) error {
-	ref := r.rec.Ref
-	if a.fates.of(ref) == condemned { // it could not be removed when it should have been
+// prepareData makes the data directory. Data that were to be removed go first.
+func (a *Agent) prepareData(ctx context.Context, ref api.Ref, svc *api.Service) error {
+	if err := a.transfers.setKnown(ref); err != nil { // what is written from now on must not pass for a copy
+		return fmt.Errorf("prepare program: %w", err)
+	}
+	if a.ephemeral.condemned.has(ref) { // it could not be removed when it should have been
 		if err := a.purge(ref); err != nil {
 			return err
 		}
 	}
-	if err := a.fates.mark(ref, r.rec.Ephemeral); err != nil {
+	if err := a.ephemeral.marked.set(ref, !svc.Persist()); err != nil {
 		return err
+	}
+	if a.commands.useData(ref) { // Prepare may replace the directory
+		return nil
 	}
 	return a.cfg.Storage.Prepare(ctx, ref, svc)
 }
 
 // await waits until the program accepts connections.
 func (s *supervisor) await() {
-	rec := &s.run.rec
+	r, rec, svc := s.run, s.run.rec, s.m.Service
 	port, socket, owns := rec.Port, rec.Socket, s.owns()
 	s.during(func(ctx context.Context) func() {
 		ep, err := s.agent.cfg.Readiness.Wait(ctx, port, socket, owns)
 		for api.IsShortage(err) && ctx.Err() == nil {
-			s.agent.short(s.ref, err)
+			s.agent.logShortage(s.ref, err)
 			select {
 			case <-time.After(shortPause):
 				ep, err = s.agent.cfg.Readiness.Wait(ctx, port, socket, owns)
 			case <-ctx.Done():
 			}
 		}
+		if err == nil && rec.Trial {
+			err = s.judge(ctx, r, svc, rec.Program, ep)
+		}
 		return func() {
 			if err != nil { // startup_timeout does the rest
 				s.agent.cfg.Logger.Error("readiness unknown", "instance", s.ref, "error", err)
 				return
 			}
-			s.run.rec.Endpoint = &ep
+			s.run.rec.Endpoint, s.run.rec.Trial = &ep, false
+			s.agent.logError("data directory not marked", s.ref, s.agent.markForms(s.ref, s.run.short))
 			s.handle(onReady, "")
 			s.saveRecord()
 		}
@@ -260,62 +294,12 @@ func (s *supervisor) await() {
 // shortPause is the time between two attempts while ten lacks something.
 const shortPause = 100 * time.Millisecond
 
-// short tells that something is not known of an instance, for want of something in ten itself.
-func (a *Agent) short(ref api.Ref, err error) {
+// logShortage says, now and then, that ten could not find out how an instance does, because ten itself
+// lacks something.
+func (a *Agent) logShortage(ref api.Ref, err error) {
 	a.metrics.unknown.Inc()
 	a.shortages.Do(func() {
 		a.cfg.Logger.Error("ten lacks what it takes to look after instances, which are taken to be as before", "instance", ref, "error", err)
-	})
-}
-
-// owns tells the program's own listeners from those of a stranger, who may be there first
-// on its port; nil when its process can't tell.
-func (s *supervisor) owns() func(inode uint64) bool {
-	owner, ok := s.run.proc.(driver.SocketOwner)
-	if !ok {
-		return nil
-	}
-	port, start := s.run.rec.Port, s.run.rec.Start
-	return func(inode uint64) bool {
-		owned, holder := owner.OwnsSocket(inode)
-		if !owned {
-			s.post(func() {
-				if s.run != nil && s.run.rec.Start == start {
-					s.meetStranger(port, holder)
-				}
-			})
-		}
-		return owned
-	}
-}
-
-// meetStranger hears that another process listens on the instance's port.
-func (s *supervisor) meetStranger(port, pid int) {
-	s.m.Obstacle = fmt.Sprintf("another process listens on port %d, which is this instance's", port)
-	if pid != 0 {
-		s.m.Obstacle = fmt.Sprintf("another process (pid %d) listens on port %d, which is this instance's", pid, port)
-	}
-	s.agent.cfg.Logger.Warn("stranger on port", "instance", s.ref, "port", port, "pid", pid)
-}
-
-// verifyIn is how long the listener of an adopted instance may stay out of sight.
-const verifyIn = 500 * time.Millisecond
-
-// verify makes sure that the port of an adopted instance has not become a stranger's.
-func (s *supervisor) verify() {
-	ep, port, owns := s.run.rec.Endpoint, s.run.rec.Port, s.owns()
-	if owns == nil || ep.Network != "tcp" {
-		return
-	}
-	s.during(func(ctx context.Context) func() {
-		ctx, cancel := context.WithTimeout(ctx, verifyIn)
-		defer cancel()
-		_, err := s.agent.cfg.Readiness.Wait(ctx, port, "", owns)
-		return func() {
-			if err != nil && s.m.Obstacle != "" { // else whether it is well is for the checks to say
-				s.handle(onRestart, "")
-			}
-		}
 	})
 }
 
@@ -329,18 +313,18 @@ func (s *supervisor) checkIn(d time.Duration) {
 }
 
 func (s *supervisor) check() {
-	ep, path := *s.run.rec.Endpoint, s.m.Service.Health
+	r, ep, path := s.run, *s.run.rec.Endpoint, s.m.Service.Health
 	s.during(func(ctx context.Context) func() {
-		err := s.agent.cfg.Checker.Check(ctx, s.ref, ep, path)
+		err := s.checkThawed(ctx, r, ep, path)
 		hits, hindered := s.agent.cfg.Limits.Hits(s.ref), s.agent.cfg.Hindrance(s.ref)
 		return func() {
-			s.hindered = hindered
-			s.noteHits(hits)
+			s.hindered = joinReasons(hindered, s.refusal())
+			s.recordHits(hits)
 			switch {
 			case err == nil:
 				s.handle(onHealthOK, "")
 			case api.IsShortage(err): // what ten could not find out changes nothing
-				s.agent.short(s.ref, err)
+				s.agent.logShortage(s.ref, err)
 				s.checkIn(s.m.Service.HealthInterval.Std())
 			default:
 				s.handle(onHealthFailed, err.Error())
@@ -370,13 +354,13 @@ func (s *supervisor) signal(what string, send func() error) {
 	}
 }
 
-// onExited hears that the process and its group are gone.
+// onExited takes in the end of the process and its group.
 func (s *supervisor) onExited() {
 	exit := s.run.proc.Exit()
 	s.run.proc.Release()
 	s.run.proc = nil
 	s.exitCode = nil
-	s.noteHits(s.agent.cfg.Limits.Hits(s.ref))
+	s.recordHits(s.agent.cfg.Limits.Hits(s.ref))
 	if exit.Known {
 		code := exit.Code
 		s.exitCode = &code
@@ -386,7 +370,9 @@ func (s *supervisor) onExited() {
 	case why != "":
 		s.handle(onExitFailed, why)
 	case exit.Success() && s.m.Phase == starting:
-		s.handle(onExitOK, "ended with exit code 0 before it accepted connections: a program has to stay in the foreground")
+		s.handle(onExitOK, joinReasons(reasonBackground, s.cause()))
+	case exit.Success() && s.m.Phase == running && s.agent.cfg.Now().Sub(s.phaseBegan) < time.Second:
+		s.handle(onExitOK, "ended with exit code 0 as soon as it listened; if it went to the background: a program has to stay in the foreground")
 	case exit.Success():
 		s.handle(onExitOK, "ended with exit code 0")
 	case !exit.Known:
@@ -394,11 +380,12 @@ func (s *supervisor) onExited() {
 	case exit.Signal != 0:
 		s.handle(onExitFailed, fmt.Sprintf("ended by signal %d (%s)", int(exit.Signal), exit.Signal))
 	default:
-		s.handle(onExitFailed, also(fmt.Sprintf("ended with exit code %d", exit.Code), s.agent.cfg.Hindrance(s.ref)))
+		why = withObstacle(fmt.Sprintf("ended with exit code %d", exit.Code), s.cause())
+		s.handle(onExitFailed, joinReasons(why, s.agent.cfg.Hindrance(s.ref)))
 	}
 }
 
-// putAway frees what the run held, also one that was not quite started.
+// putAway frees what the run held, also after a start that failed.
 func (s *supervisor) putAway(purge bool) {
 	r, removed := s.run, s.m.Next == toGone
 	if r != nil && s.m.DataOn == "" {
@@ -421,36 +408,39 @@ func (s *supervisor) putAway(purge bool) {
 func (a *Agent) putAway(ref api.Ref, r *run, purge, removed bool) {
 	a.cfg.Storage.UnwatchData(ref)
 	if purge { // before the record goes, by which the next ten would know of the run
+		a.logError("commands not ended", ref, a.commands.end(a.ctx, ref, errCommandPurged))
 		a.logError("data not removed", ref, a.purge(ref))
 	}
 	a.logError("cgroup not removed", ref, a.cfg.Limits.Remove(ref))
 	if r != nil {
+		r.endView()
 		a.logError("output not captured to the end", ref, a.cfg.Output.Close(ref))
 		if r.rec.Socket != "" {
 			a.logError("socket not removed", ref, a.removeSocket(ref, r.rec.Socket))
 		}
 		if r.rec.Port != 0 {
-			a.ports.free(r.rec.Port)
+			a.ports.Free(r.rec.Port)
 		}
-		a.logError("record not removed", ref, a.records.remove(&r.rec))
+		a.logError("record not removed", ref, a.records.Remove(&r.rec))
 	}
+	a.logError("data not restored", ref, a.undoEnded(ref))
 	if removed {
-		a.logError("half fetched data not removed", ref, a.arrivals.forget(a.ctx, ref))
+		a.logError("half fetched data not removed", ref, a.transfers.forget(a.ctx, ref))
 		a.logError("socket not removed", ref, a.removeSocketDir(ref))
 	}
 }
 
 // purge removes an instance's data.
 func (a *Agent) purge(ref api.Ref) error {
-	if err := a.cfg.Storage.Remove(dataPath(ref)); err != nil {
+	if err := errors.Join(a.dropChange(ref), a.cfg.Storage.Remove(dataPath(ref))); err != nil {
 		return fmt.Errorf("remove data: %w", err)
 	}
-	return a.fates.removed(ref)
+	return a.ephemeral.removed(ref)
 }
 
-// keepIntent keeps on record that the process is being put to sleep, so that a ten that
-// is started meanwhile does not take its end for a crash.
-func (s *supervisor) keepIntent() {
+// saveSleepIntent records whether the process is being put to sleep, so that a ten that is started
+// meanwhile does not take its end for a crash.
+func (s *supervisor) saveSleepIntent() {
 	if s.run == nil || s.run.proc == nil {
 		return
 	}
@@ -465,7 +455,7 @@ func (s *supervisor) saveRecord() {
 	if s.run == nil || s.run.proc == nil {
 		return
 	}
-	if err := s.agent.records.save(&s.run.rec); err != nil {
+	if err := s.agent.records.Save(&s.run.rec); err != nil {
 		s.agent.cfg.Logger.Error("run not recorded", "instance", s.ref, "error", err)
 	}
 }

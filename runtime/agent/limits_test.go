@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
@@ -42,9 +43,9 @@ func TestTighten(t *testing.T) {
 		n.open(with) // which finds a start that was complete
 		n.expect(ref1, api.StateRunning, gateOpen)
 		n.stop()
-		r.Handle, r.Endpoint, r.slot = nil, nil, 1
-		d, err := openRecords(filepath.Join(n.dirs, "run"))
-		if err := errors.Join(err, d.save(r), d.close()); err != nil {
+		r.Handle, r.Endpoint = nil, nil
+		d, err := records.Open(filepath.Join(n.dirs, "run"))
+		if err := errors.Join(err, d.Save(r), d.Close()); err != nil {
 			t.Fatal(err)
 		}
 		n.open(with)

@@ -43,8 +43,7 @@ func (p phase) String() string { return phaseNames[p] }
 // atRest reports whether an instance in this phase needs no supervisor.
 func (p phase) atRest() bool { return p == asleep || p == stopped || p == failed || p == gone }
 
-// idle reports whether an instance in this phase has no process and needs none to end
-// for it to stay so.
+// idle reports whether an instance in this phase has no process, and none is about to start or end.
 func (p phase) idle() bool { return p.atRest() || p == fetching || p == fenced }
 
 // serving reports whether the program accepts connections and may be given requests.
@@ -72,7 +71,7 @@ const (
 	onStartFailed                  // the driver could not
 	onStartRefused                 // and never will: this machine lacks what it needs
 	onReady                        // the program accepts connections
-	onDeadline                     // startup_timeout, grace or backoff has passed, by phase
+	onDeadline                     // startup_timeout, the grace or the backoff has passed, depending on the phase
 	onHealthOK                     //
 	onHealthFailed                 //
 	onExitOK                       // the process and its group ended, exit code 0
@@ -116,7 +115,7 @@ const (
 	firstRecheck   = 100 * time.Millisecond // while the program warms up, doubling
 )
 
-// machine is all that decides what a supervisor does next. It is a value: [machine.step]
+// machine has everything that decides what a supervisor does next. It is a value: [machine.step]
 // maps it and an event to its successor and the actions to take, and does nothing else.
 type machine struct {
 	Service *api.Service // what the instance should be started from; shared, read-only
@@ -129,7 +128,9 @@ type machine struct {
 	DataOn   string      // the node from which its data must be fetched first; empty: none
 	Reason   string      // why, for failures
 	Unable   bool        // the last start did not get as far as executing the program
-	Short    bool        // and that for want of something in ten itself
+	Own      bool        // but any other node would fail as well
+	Short    bool        // because ten itself lacked something
+	Trial    bool        // the start is the first of its revision
 	Obstacle string      // what else is in the way of the program that starts
 	Since    time.Time   // when the visible state was entered
 	Deadline time.Time   // when onDeadline is due; zero never
@@ -150,7 +151,7 @@ type machine struct {
 type step struct {
 	machine
 	now     time.Time
-	detail  string // what the event's source said about it
+	detail  string // what comes with the event
 	actions []action
 }
 
@@ -159,12 +160,20 @@ type step struct {
 // may still be given requests, and no waiter is let go before the gate is open.
 func (m machine) step(ev event, detail string, now time.Time) (machine, []action) {
 	s := step{machine: m, now: now, detail: detail}
-	switch ev { // what these say is so in any phase
+	switch ev { // these are taken in whatever the phase
+	case onWantRunning:
+		s.Want = api.DesiredRunning
+	case onWantAsleep:
+		s.Want = api.DesiredAsleep
+	case onWantStopped:
+		s.Want = api.DesiredStopped
+	case onWantGone:
+		s.Want, s.DataOn = wantGone, ""
 	case onFenced, onUnfenced:
 		s.Fenced = ev == onFenced
 	case onFetch:
 		s.DataOn = detail
-	case onDataHere, onWantGone:
+	case onDataHere:
 		s.DataOn = ""
 	}
 	if m.Fenced && (ev == onWake || ev == onRestart || ev == onRoll) {
@@ -261,9 +270,9 @@ func (m *machine) retryAt() time.Time {
 	return m.Since.Add(backoffAfter(m.Service, m.Service.MaxRestarts))
 }
 
-// rest returns the machine of an instance without a process, from what was last
+// machineAtRest returns the machine of an instance without a process, from what was last
 // observed of it. Instance is nil for one that was removed.
-func rest(asg api.Assignment, o *api.Observed) machine {
+func machineAtRest(asg api.Assignment, o *api.Observed) machine {
 	m := machine{Service: asg.Service, Fenced: asg.Fenced}
 	if o == nil {
 		if i := asg.Instance; i != nil && i.Desired != api.DesiredRunning {
@@ -282,8 +291,8 @@ func rest(asg api.Assignment, o *api.Observed) machine {
 		m.Phase = stopped
 	case o.State == api.StateFailed && !placedAnew:
 		m.Phase, m.Unable = failed, o.Unable
-	default: // it had a process and has none: what is desired is news again
-		if o.Desired != api.DesiredAsleep { // which is no news: it sleeps now
+	default: // it had a process and has none: with no wish on record, the present one is a change
+		if o.Desired != api.DesiredAsleep { // that one is fulfilled
 			m.Want = ""
 		}
 	}
@@ -295,10 +304,10 @@ func (s *step) emit(a action) { s.actions = append(s.actions, a) }
 // enter goes to phase p. A deadline belongs to one phase.
 func (s *step) enter(p phase) { s.Phase, s.Deadline = p, time.Time{} }
 
-// answer lets everybody go who waits for the instance to be up.
+// answer answers everybody who waits for the instance to be up.
 func (s *step) answer(code api.Code) { s.emit(action{do: doAnswer, code: code}) }
 
-// queue goes all the way to the start of the program.
+// queue takes the first step towards the start of the program.
 func (s *step) queue() {
 	s.Reason = ""
 	if s.Fenced {
@@ -326,8 +335,8 @@ func (s *step) fetch(t target) {
 	s.emit(action{do: doFetch})
 }
 
-// settle stays down, asleep or stopped, as soon as the data are here.
-func (s *step) settle(t target) {
+// rest stays down, asleep or stopped, as soon as the data are here.
+func (s *step) rest(t target) {
 	switch {
 	case s.DataOn != "":
 		s.fetch(t)
@@ -338,7 +347,7 @@ func (s *step) settle(t target) {
 	}
 }
 
-// answerGone tells who waits that the instance is not here any more.
+// answerGone answers that the instance is not here any more.
 func (s *step) answerGone() {
 	if s.Moved {
 		s.answer(api.CodeUnavailable)
@@ -347,7 +356,7 @@ func (s *step) answerGone() {
 	}
 }
 
-// end puts away what is left and then goes to t.
+// end puts away what the run has left, and then goes to t.
 func (s *step) end(t target) {
 	s.aim(t)
 	s.enter(ending)
@@ -359,8 +368,8 @@ func (s *step) putAway() {
 	s.emit(action{do: doPutAway, purge: s.Purge})
 }
 
-// aim sets where the stop leads. Data that does not persist goes when the instance is
-// stopped or removed, whatever somebody wants afterwards.
+// aim sets where the stop leads. When the instance is stopped or removed, data that do not persist
+// go, whatever somebody wants afterwards.
 func (s *step) aim(t target) {
 	s.Next = t
 	if t == toStopped || t == toGone {
@@ -368,18 +377,18 @@ func (s *step) aim(t target) {
 	}
 }
 
-// discard has data that does not persist removed before the stop under way is complete.
-// Only what a user says leads here: who falls asleep keeps his data.
+// discard has data that do not persist removed before the stop under way is complete. Only users
+// cause that: an instance that falls asleep keeps its data.
 func (s *step) discard() { s.Purge = s.Purge || !s.Service.Persist() }
 
-// restDiscarding goes to sleep without a process.
+// restDiscarding puts an instance without a process to sleep, and removes data that do not persist.
 func (s *step) restDiscarding() {
 	s.Reason = ""
 	s.discard()
 	if s.Purge {
 		s.end(toAsleep)
 	} else {
-		s.settle(toAsleep)
+		s.rest(toAsleep)
 	}
 }
 
@@ -393,11 +402,11 @@ func (s *step) drain(t target) {
 func (s *step) terminate(t target) {
 	s.aim(t)
 	s.enter(terminating)
-	s.tellToEnd()
+	s.askToEnd()
 }
 
-// tellToEnd sends SIGTERM and gives it the grace.
-func (s *step) tellToEnd() {
+// askToEnd sends SIGTERM. The program has its grace to end.
+func (s *step) askToEnd() {
 	s.Deadline = s.now.Add(s.Service.StopTimeout.Std())
 	s.emit(action{do: doTerminate})
 }
@@ -421,6 +430,8 @@ func (s *step) retry() target {
 	since := s.now.Add(-s.Service.RestartWindow.Std())
 	s.Recent = slices.DeleteFunc(slices.Clone(s.Recent), func(t time.Time) bool { return !t.After(since) })
 	switch n := len(s.Recent); {
+	case s.Trial && unpromoted(s.Service): // requests wait for the old revision
+		return toFailed
 	case n >= s.Service.MaxRestarts:
 		s.Reason = fmt.Sprintf("%s; gave up after %d restarts within %s", s.Reason, n, s.Service.RestartWindow)
 		return toFailed
@@ -432,9 +443,10 @@ func (s *step) retry() target {
 	return toRetry
 }
 
-// up is the program accepting connections.
-func (s *step) up(warm time.Duration) {
+// startServing goes on with a program that accepts connections.
+func (s *step) startServing(warm time.Duration) {
 	s.enter(running)
+	s.Trial = false
 	s.Reason, s.Fails, s.Recheck = "", 0, firstRecheck
 	s.Healthy = s.Service.Health == ""
 	s.WarmUntil = s.now.Add(warm)
@@ -448,8 +460,8 @@ func (s *step) up(warm time.Duration) {
 
 func (s *step) checkIn(d time.Duration) { s.emit(action{do: doCheck, after: d}) }
 
-// settled reports whether an instance without a process is as it should be.
-func settled(asg api.Assignment, o *api.Observed) bool {
+// asDesired reports whether an instance without a process is as the leader and its user want it.
+func asDesired(asg api.Assignment, o *api.Observed) bool {
 	want := asg.Instance.Desired
 	if o == nil {
 		return want == api.DesiredStopped || want == api.DesiredAsleep && !onTrial(asg.Instance, 0)
@@ -463,14 +475,14 @@ func settled(asg api.Assignment, o *api.Observed) bool {
 	case api.StateStopped:
 		return true
 	case api.StateFailed: // a changed service is a reason to try again
-		return o.ServiceRevision == asg.Service.Revision
+		return o.ServiceRevision == asg.Service.Revision && o.SettingsRevision == asg.Instance.SettingsRevision()
 	default: // it had a process and has none
 		return false
 	}
 }
 
-// restGate is where the gate of a settled instance stands.
-func restGate(asg api.Assignment, o *api.Observed) gatePosition {
-	m := rest(asg, o)
+// gateAtRest is where the gate of an instance without a process stands.
+func gateAtRest(asg api.Assignment, o *api.Observed) gatePosition {
+	m := machineAtRest(asg, o)
 	return m.gate()
 }

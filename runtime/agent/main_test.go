@@ -33,10 +33,14 @@ func TestMain(m *testing.M) {
 //	once    the same, until it is sent SIGINT
 //	unix    on SOCKET_PATH
 //
-// A stranger is no instance: it shares PORT, says so by a line, and waits for ever.
+// A stranger is no instance: it shares PORT, says so by a line, and waits for ever. "full disk" is
+// [noteOnFullDisk].
 const envProgram = "AGENT_TEST_PROGRAM"
 
 func program(kind string) error {
+	if kind == "full disk" {
+		return noteOnFullDisk(os.Getenv("DIR"))
+	}
 	if kind == "stranger" {
 		ln, err := listen(kind)
 		if err != nil {
@@ -57,13 +61,15 @@ func program(kind string) error {
 	if err := os.WriteFile(name, starts, 0o600); err != nil {
 		return err
 	}
+	done := make(chan os.Signal, 1)
+	if kind == "once" { // before it listens: the signal may follow at once
+		signal.Notify(done, os.Interrupt)
+	}
 	ln, err := listen(kind)
 	if err != nil {
 		return err
 	}
 	if kind == "once" {
-		done := make(chan os.Signal, 1)
-		signal.Notify(done, os.Interrupt)
 		go func() {
 			<-done
 			_ = ln.Close()

@@ -24,7 +24,7 @@ import (
 func TestMaxStarts(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { time.Sleep(100 * time.Millisecond); return true })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { time.Sleep(100 * time.Millisecond); return true })
 		n.open(func(c *Config) { c.MaxStarts = 5 })
 		var wg sync.WaitGroup
 		for i := range 100 {
@@ -52,7 +52,7 @@ func TestStartsOfOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
 		n.put(func(s *api.Service) { plain(s); s.Name = "other" })
-		n.onReady.set(func(_ context.Context, p *proc) bool { return p.spec.Ref.Service == "other" })
+		n.onReady.set(func(_ context.Context, p *fakeProcess) bool { return p.spec.Ref.Service == "other" })
 		n.open(func(c *Config) { c.MaxStarts = 2 })
 		for i := range 10 {
 			n.want(api.Ref{Service: "web", ID: fmt.Sprint("i", i)}, api.DesiredRunning)
@@ -105,7 +105,7 @@ func TestCycles(t *testing.T) {
 		}
 		n.expect(ref1, api.StateAsleep, gateAsleep)
 		// The Go runtime may run a finalizer or the like meanwhile; a leak would be hundreds.
-		if runtime.NumGoroutine() > before+50 || len(n.agent.supervisors) != 0 || n.agent.ports.inUse() != 0 {
+		if runtime.NumGoroutine() > before+50 || len(n.agent.supervisors) != 0 || n.agent.ports.InUse() != 0 {
 			t.Error("something is left")
 		}
 		n.remove(ref1)
@@ -113,7 +113,7 @@ func TestCycles(t *testing.T) {
 		if left, _ := os.ReadDir(filepath.Join(n.dirs, "sock")); len(left) != 0 {
 			t.Errorf("%v is left of the sockets", left)
 		}
-		if fi, err := os.Stat(filepath.Join(n.dirs, "run", recordsFile)); err != nil || fi.Size() > slotSize {
+		if fi, err := os.Stat(filepath.Join(n.dirs, "run", "instances")); err != nil || fi.Size() > 4096 {
 			t.Errorf("the records have grown: %v, %v", fi, err)
 		}
 		if got := n.started(ref1); got != 500 {
@@ -175,7 +175,7 @@ func TestConfig(t *testing.T) {
 func TestClosed(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { return false })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { return false })
 		a := n.open()
 		n.want(ref1, api.DesiredAsleep)
 		woken := async(func() error { return a.Wake(t.Context(), ref1) })

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"errors"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -22,12 +21,13 @@ type metrics struct {
 	instances, starts, ports *prometheus.Desc
 }
 
-// The phases of a start, as labels of the histogram.
-const (
-	waitQueued   = "queued"   // for a start slot
-	waitStarting = "starting" // until the program is executed
-	waitReady    = "ready"    // until it accepts connections
-)
+// startPhases names the parts of a start, as labels of the histogram, by where the machine goes from and
+// to.
+var startPhases = map[[2]phase]string{
+	{pending, launching}:  "queued",   // for a start slot
+	{launching, starting}: "starting", // until the program is executed
+	{starting, running}:   "ready",    // until it accepts connections
+}
 
 func newMetrics(a *Agent) (*metrics, error) {
 	m := &metrics{
@@ -71,10 +71,6 @@ func (m *metrics) unregister(r prometheus.Registerer) {
 	}
 }
 
-func (m *metrics) phase(name string, d time.Duration) {
-	m.phases.WithLabelValues(name).Observe(d.Seconds())
-}
-
 // hits counts how often the limits of a run were met since it was looked at before.
 func (m *metrics) hits(service string, before, now limits.Hits) {
 	for limit, n := range map[string]int{
@@ -114,7 +110,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(m.instances, prometheus.GaugeValue, float64(count[s]), string(s))
 	}
 	ch <- prometheus.MustNewConstMetric(m.starts, prometheus.GaugeValue, float64(starts))
-	ch <- prometheus.MustNewConstMetric(m.ports, prometheus.GaugeValue, float64(m.agent.ports.inUse()))
+	ch <- prometheus.MustNewConstMetric(m.ports, prometheus.GaugeValue, float64(m.agent.ports.InUse()))
 }
 
 // live returns what the supervisors observe.

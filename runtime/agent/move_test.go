@@ -26,7 +26,7 @@ func TestPlacedAnewHere(t *testing.T) {
 		"stopped": {func(_ *testing.T, n *node) { n.want(ref1, api.DesiredStopped) }, api.StateStopped, gateHeld, 1},
 		"backoff": {func(_ *testing.T, n *node) { n.crash(ref1) }, api.StateBackoff, gateDown, 1},
 		"stopping": {func(_ *testing.T, n *node) {
-			n.onTerm.set(func(*proc) {})
+			n.onTerm.set(func(*fakeProcess) {})
 			n.want(ref1, api.DesiredAsleep)
 		}, api.StateStopping, gateAsleep, 1},
 		// A new placement is a reason to try again.
@@ -85,7 +85,7 @@ func TestMovedAway(t *testing.T) {
 	for _, persist := range []bool{true, false} {
 		inBubble(t, func(t *testing.T, n *node) {
 			n.put(func(s *api.Service) { s.StoragePersist = &persist })
-			n.onReady.set(func(context.Context, *proc) bool { return false })
+			n.onReady.set(func(context.Context, *fakeProcess) bool { return false })
 			n.open()
 			n.want(ref1, api.DesiredRunning)
 			n.expect(ref1, api.StateStarting, gateDown)
@@ -116,7 +116,7 @@ func TestMovedAwayAndBack(t *testing.T) {
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateRunning, gateOpen)
-		n.onTerm.set(func(*proc) {})
+		n.onTerm.set(func(*fakeProcess) {})
 		i := n.insts[ref1]
 		n.moveAway(ref1)
 		n.expect(ref1, api.StateStopping, gateHeld)
@@ -170,7 +170,7 @@ func TestFence(t *testing.T) {
 			n.expect(ref1, api.StateRunning, gateOpen)
 			expectGate(t, n, ref2, gateAsleep)
 			if deaf {
-				n.onTerm.set(func(*proc) {})
+				n.onTerm.set(func(*fakeProcess) {})
 				end := n.request(ref1) // which is not waited for
 				defer end()
 			}
@@ -221,7 +221,7 @@ func TestFenceReturnsDuringStop(t *testing.T) {
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateRunning, gateOpen)
-		n.onTerm.set(func(*proc) {})
+		n.onTerm.set(func(*fakeProcess) {})
 		n.fence(ref1, true)
 		n.expect(ref1, api.StateStopping, gateHeld)
 		n.fence(ref1, false)

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -47,10 +48,13 @@ func specSum(svc *api.Service) string {
 		Memory      api.Size
 		VCPUs       int
 		VsockPort   int
+		Port        int      `json:",omitempty"`
+		Writable    []string `json:",omitempty"`
+		Bundle      string   `json:",omitempty"`
 	}{
 		svc.Command, svc.Args, svc.Workdir, svc.Env, svc.Socket, svc.Isolation,
 		svc.IsolationFallbacks, svc.Mounts, svc.Network, svc.CPULimit, svc.PidsLimit, svc.IOLimit, svc.MemoryLimit,
-		svc.CPUShares, svc.Kernel, svc.Rootfs, svc.Memory, svc.VCPUs, svc.VsockPort,
+		svc.CPUShares, svc.Kernel, svc.Rootfs, svc.Memory, svc.VCPUs, svc.VsockPort, svc.Port, svc.Writable, svc.RunBundle(),
 	})
 	if err != nil {
 		return "" // can't be: nothing in it refuses to be encoded
@@ -59,11 +63,19 @@ func specSum(svc *api.Service) string {
 	return hex.EncodeToString(sum[:8])
 }
 
+// removedService stands in for the service of an instance that has none any more.
+func removedService(ref api.Ref, ephemeral bool) *api.Service {
+	persist := !ephemeral
+	svc := &api.Service{Name: ref.Service, StoragePersist: &persist}
+	svc.SetDefaults()
+	return svc
+}
+
 // dataPath is an instance's data directory, relative to DataDir.
 func dataPath(ref api.Ref) string { return path.Join(ref.Service, ref.ID) }
 
-// Storage has the instances' data directories and keeps them within their quotas. A name is
-// a directory's path relative to DataDir.
+// Storage has the instances' data directories and keeps them within their quotas. Names are
+// paths relative to DataDir.
 type Storage interface {
 	// Prepare makes an instance's data directory, if there is none, and has its quota
 	// enforced, whatever was there before.
@@ -71,11 +83,11 @@ type Storage interface {
 	// Remove removes a directory with all that is in it. That there is none is no error.
 	Remove(name string) error
 	Rename(from, to string) error
-	// NoData reports whether it is known that an instance at rest has nothing to keep in its data
+	// NoData reports whether an instance at rest is known to have nothing to keep in its data
 	// directory.
 	NoData(ref api.Ref) bool
-	// WatchData reports the same of one that runs, or is about to. Stored is called once there is
-	// something, unless UnwatchData comes first.
+	// WatchData reports the same of an instance that runs, or is about to. If it has nothing, stored is
+	// called once it has something, unless UnwatchData comes first.
 	WatchData(ref api.Ref, stored func()) (nothing bool)
 	UnwatchData(ref api.Ref)
 }
@@ -110,21 +122,34 @@ func (a *Agent) socketPath(ref api.Ref) string {
 
 // place is where one run of a program lives.
 type place struct {
-	dataDir string // absolute
-	port    int
-	socket  string
-	pinned  string // the socket's path without a link that was not made by who runs the node
+	dataDir   string // absolute
+	owned     string // the directory that its user gets, relative to DataDir
+	socketDir string // of its default socket
+	app       app
+	port      int
+	socket    string
+	pinned    string // the socket's path without a link that was not made by who runs the node
+	short     []form // what stands for dataDir besides {data_dir}
 }
 
 // prepare makes the directories of a run and gets a former run's socket out of the way.
 func (a *Agent) prepare(ref api.Ref, svc *api.Service, port int) (place, error) {
-	p := place{dataDir: filepath.Join(a.cfg.DataDir, ref.Service, ref.ID), port: port}
+	p, err := a.makePlace(ref, svc, port)
+	if err != nil {
+		return p, err
+	}
+	return p, a.removeSocket(ref, p.socket)
+}
+
+// makePlace makes the directories of a run.
+func (a *Agent) makePlace(ref api.Ref, svc *api.Service, port int) (place, error) {
+	p := place{dataDir: filepath.Join(a.cfg.DataDir, ref.Service, ref.ID), owned: dataPath(ref), port: port}
 	if err := a.data.MkdirAll(dataPath(ref), 0o700); err != nil {
 		return p, fmt.Errorf("prepare data directory: %w", err)
 	}
-	p.socket = a.socketPath(ref)
+	p.socket, p.short = a.socketPath(ref), a.shortForms(ref, svc)
 	if svc.Socket != "" {
-		p.socket = api.Expand(svc.Socket, ref, p.dataDir, port, p.socket)
+		p.socket = p.expand(ref, svc.Socket)
 		if !filepath.IsAbs(p.socket) {
 			p.socket = filepath.Join(p.dataDir, p.socket)
 		}
@@ -133,12 +158,12 @@ func (a *Agent) prepare(ref api.Ref, svc *api.Service, port int) (place, error) 
 	if err := os.MkdirAll(own, 0o700); err != nil {
 		return p, fmt.Errorf("prepare socket: %w", err)
 	}
-	p.pinned = pinned(p.socket, p.dataDir, own)
-	return p, a.removeSocket(ref, p.socket)
+	p.socketDir, p.pinned = own, pinned(p.socket, p.dataDir, own)
+	return p, nil
 }
 
-// pinned resolves a path as far as it does not lie in the program's own directories: links in
-// those are not followed when somebody connects.
+// pinned resolves the links in a path, except in the program's own directories: links there are not
+// followed when somebody connects.
 func pinned(path string, own ...string) string {
 	base := filepath.Dir(path)
 	for _, dir := range own {
@@ -153,9 +178,8 @@ func pinned(path string, own ...string) string {
 	return filepath.Join(real, strings.TrimPrefix(path, base))
 }
 
-// removeSocket removes a socket, and nothing else that may stand in its place. Within
-// the instance's data, where the program decides what the directories are, it follows
-// no link that leads out.
+// removeSocket removes a socket, and nothing else that may stand in its place. The program may have put
+// links into the instance's data: removeSocket follows none that leads out.
 func (a *Agent) removeSocket(ref api.Ref, name string) error {
 	lstat, remove := os.Lstat, os.Remove
 	if rel, err := filepath.Rel(filepath.Join(a.cfg.DataDir, ref.Service, ref.ID), name); err == nil && filepath.IsLocal(rel) {
@@ -179,8 +203,8 @@ func (a *Agent) removeSocket(ref api.Ref, name string) error {
 	return nil
 }
 
-// removeSocketDir removes the directory of the default socket. It stays until the
-// instance is removed, because making it anew is what a wake can do without.
+// removeSocketDir removes the directory of the default socket. The directory stays until the instance
+// is removed, to spare each wake the time to make it.
 func (a *Agent) removeSocketDir(ref api.Ref) error {
 	if err := os.RemoveAll(filepath.Dir(a.socketPath(ref))); err != nil {
 		return fmt.Errorf("remove socket directory: %w", err)
@@ -190,32 +214,32 @@ func (a *Agent) removeSocketDir(ref api.Ref) error {
 
 // spec is the program as the driver is to start it, but for its output.
 func (a *Agent) spec(ref api.Ref, svc *api.Service, p place, start string) (driver.Spec, error) {
-	expand := func(text string) string { return api.Expand(text, ref, p.dataDir, p.port, p.socket) }
+	svc = p.app.displace(svc)
+	expand := func(text string) string { return p.expand(ref, text) }
 	env := a.environment(ref, svc, p, expand)
-	spec := driver.Spec{Ref: ref, Start: start, Dir: p.dataDir}
-	for _, name := range slices.Sorted(maps.Keys(env)) {
-		spec.Env = append(spec.Env, name+"="+env[name])
+	base := cmp.Or(p.app.seen(), p.dataDir)
+	spec := driver.Spec{Ref: ref, Start: start, Dir: base}
+	if p.app.mounted {
+		spec.App = p.app.dir
 	}
 	for _, arg := range svc.Args {
 		spec.Args = append(spec.Args, expand(arg))
 	}
 	if svc.Workdir != "" {
-		spec.Dir = expand(svc.Workdir)
+		spec.Dir = filepath.Clean(expand(svc.Workdir))
 		if !filepath.IsAbs(spec.Dir) {
-			spec.Dir = filepath.Join(p.dataDir, spec.Dir)
+			spec.Dir = filepath.Join(base, spec.Dir)
 		}
 	}
-	var err error
-	search := filepath.SplitList(env["PATH"])
-	root := ""
-	if svc.Isolation != api.IsolationProcess {
-		search, root = systemFirst(search), svc.Rootfs
+	err := a.findProgram(svc, p, env, &spec)
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		spec.Env = append(spec.Env, name+"="+env[name])
 	}
-	spec.Path, err = lookPath(expand(svc.Command), search, root)
 	return spec, err
 }
 
-// environment has nothing of ten's own but what is listed here.
+// environment returns the program's variables. Of ten's own variables it has only those that are named
+// here.
 func (a *Agent) environment(ref api.Ref, svc *api.Service, p place, expand func(string) string) map[string]string {
 	env := map[string]string{
 		"PATH":              a.cfg.Getenv("PATH"),
@@ -225,6 +249,9 @@ func (a *Agent) environment(ref api.Ref, svc *api.Service, p place, expand func(
 		"TENEMENT_SERVICE":  ref.Service,
 		"TENEMENT_INSTANCE": ref.ID,
 		"TENEMENT_DATA_DIR": p.dataDir,
+	}
+	if p.app.dir != "" {
+		env["TENEMENT_APP_DIR"] = p.app.seen()
 	}
 	if env["PATH"] == "" {
 		env["PATH"] = defaultPath
@@ -240,11 +267,14 @@ func (a *Agent) environment(ref api.Ref, svc *api.Service, p place, expand func(
 	return env
 }
 
-// lookPath finds a program: an absolute path as it is, a bare name in the directories given,
-// as they are below root.
+// lookPath finds a program. An absolute path stays as it is. A bare name is looked for in the
+// directories given, below root.
 func lookPath(command string, search []string, root string) (string, error) {
 	if filepath.IsAbs(command) {
 		return command, nil
+	}
+	if name, _, variable := strings.Cut(command, "="); variable { // the value may be a secret
+		return "", &api.FieldError{Field: "command", Got: name + "=…", Want: "a program: variables belong in env"}
 	}
 	if command == "" || filepath.Base(command) != command {
 		return "", &api.FieldError{Field: "command", Got: command, Want: "an absolute path, or a name in PATH"}

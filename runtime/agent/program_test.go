@@ -161,3 +161,16 @@ func TestDefaultPath(t *testing.T) {
 		t.Errorf("env %q, %v", spec.Env, err)
 	}
 }
+
+// FuzzShorten: a form is replaced only as a whole part of a path, and nothing else changes.
+func FuzzShorten(f *testing.F) {
+	for _, text := range []string{"sqlite:///{data_dir}/{id}/a.db?x", "{data_dir}/{id}", "{data_dir}/{id}.db", "{data_dir}/{id}:{data_dir}/{id}/"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		short, names := byID.shorten(text)
+		if len(text)-len(short) != len(names)*len("/{id}") || strings.Count(short, "{id}.") != strings.Count(text, "{id}.") {
+			t.Errorf("got %q and %q", short, names)
+		}
+	})
+}

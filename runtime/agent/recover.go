@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
@@ -22,12 +24,13 @@ const recoverAtOnce = 16
 // An instance of which nobody can tell whether its process is there becomes failed, and
 // is not started again behind the process's back. That is no error of Recover.
 func (a *Agent) Recover(ctx context.Context) error {
-	recs, err := a.records.load(func(slot int64, err error) {
+	recs, err := a.records.Load(func(slot int64, err error) {
 		a.cfg.Logger.Error("damaged run record", "slot", slot, "error", err)
 	})
 	if err != nil {
 		return fmt.Errorf("recover instances: %w", err)
 	}
+	a.thawAll(recs)
 	var g errgroup.Group
 	g.SetLimit(recoverAtOnce)
 	for _, r := range recs {
@@ -36,9 +39,11 @@ func (a *Agent) Recover(ctx context.Context) error {
 	if err := g.Wait(); err != nil {
 		return fmt.Errorf("recover instances: %w", err)
 	}
+	scratch, _ := fs.ReadDir(a.data.FS(), scratchDir) // before any new task; most nodes have none
 	close(a.recovered)
 	a.finishArrivals()
 	a.finishRemovals(recs)
+	a.wg.Go(func() { a.sweepOften(scratch) }) //nolint:contextcheck // it lasts as long as the agent
 	for asg := range a.cfg.Specs.Assigned {
 		a.converge(asg.Instance.Ref(), asg)
 		a.tryAgain(asg)
@@ -46,8 +51,8 @@ func (a *Agent) Recover(ctx context.Context) error {
 	return nil
 }
 
-// tryAgain starts what should run and could not be executed by an earlier ten: who starts ten
-// again may have brought what was missing.
+// tryAgain starts an instance that should run and whose program an earlier ten could not execute: what
+// was missing may be there now.
 func (a *Agent) tryAgain(asg api.Assignment) {
 	ref := asg.Instance.Ref()
 	if o := a.lastObserved(ref, asg.Instance); o == nil || !o.Unable || asg.Leaving {
@@ -63,24 +68,24 @@ func (a *Agent) tryAgain(asg api.Assignment) {
 
 // finishArrivals finishes what an interrupted fetch of data has left.
 func (a *Agent) finishArrivals() {
-	for ref := range a.arrivals.recover(a.logError) {
+	for ref := range a.transfers.recover(a.logError) {
 		if _, assigned := a.cfg.Specs.Assignment(ref); !assigned {
 			a.vanished(ref)
 		}
 	}
 }
 
-// finishRemovals removes the data that should have gone with its instance, or when that
-// was stopped, and that no run on record holds.
-func (a *Agent) finishRemovals(recs []*record) {
-	marked := a.fates.marked()
+// finishRemovals removes data that should have gone when their instance was stopped or removed. It
+// leaves out instances with a run on record.
+func (a *Agent) finishRemovals(recs []*records.Record) {
+	all := a.ephemeral.list()
 	for _, r := range recs {
 		if r.BootID == a.cfg.BootID {
-			delete(marked, r.Ref) // its supervisor does, when the process is gone
+			delete(all, r.Ref) // its supervisor does, when the process is gone
 		}
 	}
-	for ref, fate := range marked {
-		if fate == condemned {
+	for ref := range all {
+		if a.ephemeral.condemned.has(ref) {
 			a.logError("data not removed", ref, a.purge(ref))
 		}
 		if _, assigned := a.cfg.Specs.Assignment(ref); !assigned {
@@ -90,20 +95,24 @@ func (a *Agent) finishRemovals(recs []*record) {
 }
 
 // recover goes on from one record.
-func (a *Agent) recover(ctx context.Context, r *record) error {
+func (a *Agent) recover(ctx context.Context, r *records.Record) error {
 	if r.BootID != a.cfg.BootID {
-		return a.records.remove(r) // the machine has been started again since
+		return a.records.Remove(r) // the machine has been started again since
+	}
+	if r.Command {
+		return a.clearCommand(ctx, r)
 	}
 	asg, assigned := a.cfg.Specs.Assignment(r.Ref)
 	if !assigned {
-		asg = api.Assignment{Service: r.service()}
+		asg = api.Assignment{Service: removedService(r.Ref, r.Ephemeral)}
+		asg.Service.StopTimeout = cmp.Or(r.StopTimeout, asg.Service.StopTimeout)
 	}
 	return a.adopt(ctx, asg, r)
 }
 
 // adopt has a supervisor go on with a recorded process, dead or alive.
-func (a *Agent) adopt(ctx context.Context, asg api.Assignment, r *record) error {
-	interrupted := r.Handle == nil // the former ten may not have come to the last limits
+func (a *Agent) adopt(ctx context.Context, asg api.Assignment, r *records.Record) error {
+	interrupted := r.Handle == nil // the former ten may not have applied all limits
 	proc, err := a.find(ctx, r)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -131,7 +140,7 @@ func (a *Agent) adopt(ctx context.Context, asg api.Assignment, r *record) error 
 	return nil
 }
 
-func (a *Agent) handOver(asg api.Assignment, r *record, f func(*supervisor)) bool {
+func (a *Agent) handOver(asg api.Assignment, r *records.Record, f func(*supervisor)) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	s := a.supervisors[r.Ref]
@@ -142,7 +151,7 @@ func (a *Agent) handOver(asg api.Assignment, r *record, f func(*supervisor)) boo
 }
 
 // find looks for the process of a record.
-func (a *Agent) find(ctx context.Context, r *record) (driver.Process, error) {
+func (a *Agent) find(ctx context.Context, r *records.Record) (driver.Process, error) {
 	drv := a.cfg.Drivers[r.Driver]
 	if drv == nil {
 		return nil, fmt.Errorf("recover %s: isolation %q: %w", r.Ref, r.Driver, driver.ErrUnsupported)
@@ -161,9 +170,9 @@ func (a *Agent) find(ctx context.Context, r *record) (driver.Process, error) {
 	return proc, nil
 }
 
-// adopt takes over where the former ten left off. proc is nil when the process has ended
-// since; err says that nobody knows.
-func (s *supervisor) adopt(r *record, proc driver.Process, err error) {
+// adopt goes on where the former ten left off. proc is nil when the process has ended since. With an
+// error, nobody knows whether it has.
+func (s *supervisor) adopt(r *records.Record, proc driver.Process, err error) {
 	o := s.observed.Load()
 	if o == nil {
 		o = &api.Observed{}
@@ -176,7 +185,7 @@ func (s *supervisor) adopt(r *record, proc driver.Process, err error) {
 		s.m.Want = s.instance.Desired
 	}
 	if s.m.Want == api.DesiredStopped {
-		s.m.Want = "" // the stop is not over: it is news again
+		s.m.Want = "" // the stop is not over: the wish has to count as a change again
 	}
 	if err != nil {
 		s.m.Phase, s.m.Reason, s.m.Since = failed, err.Error(), s.agent.cfg.Now()
@@ -185,11 +194,11 @@ func (s *supervisor) adopt(r *record, proc driver.Process, err error) {
 		s.sync()
 		return
 	}
-	s.m.Purge = s.agent.fates.of(s.ref) == condemned
+	s.m.Purge = s.agent.ephemeral.condemned.has(s.ref)
 	s.run = s.newRun(*r)
-	s.run.proc = proc
+	s.run.proc, s.proving, s.m.Trial = proc, r.Proving, r.Trial && proc != nil
 	s.run.noData.Store(o.NoData)
-	s.agent.ports.reserve(r.Port)
+	s.agent.ports.Reserve(r.Port)
 	if err := s.agent.cfg.Output.Attach(s.ref); err != nil {
 		s.agent.cfg.Logger.Error("output not captured", "instance", s.ref, "error", err)
 	}
@@ -201,7 +210,7 @@ func (s *supervisor) adopt(r *record, proc driver.Process, err error) {
 	s.sync()
 }
 
-func (s *supervisor) adoptEnded(r *record) {
+func (s *supervisor) adoptEnded(r *records.Record) {
 	switch {
 	case r.ToSleep:
 		s.m.Phase, s.m.Next = terminating, toAsleep
@@ -214,7 +223,8 @@ func (s *supervisor) adoptEnded(r *record) {
 	s.agent.moveGate(s.ref, s.m.gate(), api.Endpoint{})
 }
 
-func (s *supervisor) adoptLive(r *record, o *api.Observed) {
+func (s *supervisor) adoptLive(r *records.Record, o *api.Observed) {
+	s.refreshView()
 	if r.Endpoint == nil {
 		s.handle(onAdoptedStarting, "")
 	} else {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
@@ -74,7 +75,7 @@ func TestRecover(t *testing.T) {
 		if n.started(ref1) != 1 || n.started(ref2) != 2 || n.started(ref3) != 2 {
 			t.Errorf("starts: %v", n.starts)
 		}
-		if got := n.agent.ports.inUse(); got != 3 {
+		if got := n.agent.ports.InUse(); got != 3 {
 			t.Errorf("%d ports in use, want 3", got)
 		}
 		for _, ref := range []api.Ref{ref1, ref2, ref3} {
@@ -167,7 +168,7 @@ func TestRecoverFallingAsleep(t *testing.T) {
 	for _, ended := range []bool{false, true} {
 		inBubble(t, func(t *testing.T, n *node) {
 			n.put(plain)
-			n.onTerm.set(func(*proc) {})
+			n.onTerm.set(func(*fakeProcess) {})
 			n.open()
 			n.want(ref1, api.DesiredRunning)
 			n.expect(ref1, api.StateRunning, gateOpen)
@@ -194,9 +195,9 @@ func TestRecoverIntent(t *testing.T) {
 			o := n.expect(ref1, api.StateRunning, gateOpen)
 			r := n.record(ref1)
 			n.stop()
-			r.Handle, r.Endpoint, r.slot = nil, nil, 1
-			d, err := openRecords(filepath.Join(n.dirs, "run"))
-			if err := errors.Join(err, d.save(r), d.close()); err != nil {
+			r.Handle, r.Endpoint = nil, nil
+			d, err := records.Open(filepath.Join(n.dirs, "run"))
+			if err := errors.Join(err, d.Save(r), d.Close()); err != nil {
 				t.Fatal(err)
 			}
 			if lost {
@@ -221,7 +222,7 @@ func TestRecoverIntent(t *testing.T) {
 func TestRecoverStarting(t *testing.T) {
 	inBubble(t, func(t *testing.T, n *node) {
 		n.put(plain)
-		n.onReady.set(func(context.Context, *proc) bool { return false })
+		n.onReady.set(func(context.Context, *fakeProcess) bool { return false })
 		n.open()
 		n.want(ref1, api.DesiredRunning)
 		n.expect(ref1, api.StateStarting, gateDown)

@@ -19,17 +19,16 @@ const (
 	reportTimeout  = 10 * time.Second
 )
 
-// reports carries observations to the cluster: the first at once, bursts coalesced, and
-// each until it has been taken. An observation that comes meanwhile replaces the
-// instance's former one.
+// reports carries observations to the cluster: the first at once, later ones in batches. It repeats
+// each until the cluster has taken it. A newer observation of an instance replaces the older one.
 type reports struct {
 	to     Reporter
 	logger *slog.Logger
 	kick   chan struct{} // capacity 1
 
 	mu      sync.Mutex
-	muted   bool                    // what happens now is no news: see Agent.StopAll
-	held    map[api.Ref]*api.Report // what is no news for now: see Agent.Still
+	muted   bool                    // nothing is reported any more: see Agent.StopAll
+	held    map[api.Ref]*api.Report // is reported later: see Agent.WhileAtRest
 	pending map[api.Ref]api.Report
 	flying  map[api.Ref]api.Report // of the batch under way
 }
@@ -47,14 +46,11 @@ func (r *reports) put(report api.Report) {
 		r.pending[report.Ref] = report
 	}
 	r.mu.Unlock()
-	select {
-	case r.kick <- struct{}{}:
-	default:
-	}
+	r.rouse()
 }
 
-// hold keeps what is observed of an instance until release: should ten end before, the next
-// one finds it as it was.
+// hold keeps back what is observed of an instance until release. If ten ends before that, the next ten
+// finds the instance as it was.
 func (r *reports) hold(ref api.Ref) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,6 +64,11 @@ func (r *reports) release(ref api.Ref) {
 		r.pending[ref] = *report
 	}
 	delete(r.held, ref)
+	r.rouse()
+}
+
+// rouse has run look for something to send.
+func (r *reports) rouse() {
 	select {
 	case r.kick <- struct{}{}:
 	default:

@@ -60,18 +60,28 @@ func (a *Agent) roll(ref api.Ref) {
 	})
 }
 
-// compareSpec sees to a changed service: what a program is started from rolls, or is a
-// reason to try a failing one again; the rest applies at once.
+// compareSpec applies a changed service. If something changed that the program is started from, the
+// instance is restarted in its turn; one that fails is tried again at once. Everything else applies at
+// once.
 func (s *supervisor) compareSpec() {
-	svc, news := s.m.Service, s.checked != s.m.Service.Revision
+	svc, settings := s.m.Service, s.instance.SettingsRevision()
+	news := s.checked != svc.Revision || s.seenSettings != settings
 	if s.spec == svc && !news {
 		return
 	}
-	s.spec, s.checked = svc, svc.Revision
+	s.spec, s.checked, s.seenSettings = svc, svc.Revision, settings
+	s.requeue()
 	switch p := s.m.Phase; {
-	case p == failed && news, p == backoff && news:
+	case p == failed && news && s.m.Want == api.DesiredAsleep && unpromoted(svc):
+		s.proving = true
+		s.handle(onRestart, "")
+	case p == failed && news:
+		s.revision = min(s.revision, svc.Revision) // a sleeper's report of the revision would pass for its proof
+		s.handle(onRoll, "")
+	case p == backoff && news, p == ending && s.m.Next == toFailed && news:
 		s.handle(onRoll, "")
 	case p == asleep && onTrial(s.instance, s.revision):
+		s.proving = true
 		s.handle(onWake, "")
 	case p.serving():
 		s.idleIn(0)
@@ -81,21 +91,39 @@ func (s *supervisor) compareSpec() {
 	}
 	switch {
 	case !s.outdated():
-		if s.run != nil {
-			s.revision = svc.Revision
+		s.stopReadying()
+		if s.run != nil && s.startable() {
+			s.relabel()
 		}
-	case s.instance.ServiceRevision != 0 || svc.Rollout != nil:
+	case !s.readyToRoll():
+	case s.instance.ServiceRevision != 0 || svc.Rollout != nil || s.settings != settings:
 		s.handle(onRoll, "") // the leader says when it is whose turn
 	default:
 		s.agent.roll(s.ref)
 	}
 }
 
-// onTrial reports whether an instance that sleeps is to show that a revision works, which
-// it did not run so far.
+// onTrial reports whether a sleeping instance has to start to show that a revision works, which it has
+// not run so far.
 func onTrial(i *api.Instance, ran uint64) bool { return ran < i.ServiceRevision }
 
 // outdated reports whether the program was started from another spec than the present one.
 func (s *supervisor) outdated() bool {
-	return (s.launched != nil || s.run != nil) && s.sum != specSum(s.m.Service)
+	return (s.launched != nil || s.run != nil) && s.startable() && s.sum != specSum(s.m.Service)
+}
+
+// startable reports whether the assignment has all that a program is started from.
+func (s *supervisor) startable() bool { return s.incomplete == nil && !s.m.Service.Unbuilt() }
+
+// relabel notes that the run is one of the present revision too.
+func (s *supervisor) relabel() {
+	svc, rec := s.m.Service, &s.run.rec
+	s.revision, s.settings = svc.Revision, s.instance.SettingsRevision()
+	if rec.Program != svc.Program() {
+		rec.Program = svc.Program()
+		s.saveRecord()
+		if _, counts := s.agent.cfg.Gate.(RevisionGate); counts && s.m.Phase.serving() {
+			s.openGate()
+		}
+	}
 }

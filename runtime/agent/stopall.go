@@ -11,7 +11,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// KillAll is StopAll for who does not wait: every program is killed.
+// KillAll is StopAll without patience: it kills every program.
 func (a *Agent) KillAll(ctx context.Context) error {
 	a.mu.Lock()
 	for _, s := range a.supervisors {
@@ -26,8 +26,8 @@ func (a *Agent) KillAll(ctx context.Context) error {
 }
 
 // StopAll ends every program, for a ten that leaves nothing behind. What is desired and
-// what was last reported stay, so that the next ten starts again what ran. Requests must
-// no longer come in; Close follows. The error tells what still runs when ctx ends.
+// what was last reported stay, so that the next ten starts again what ran. Before StopAll, requests must
+// be kept out; after it comes Close. The error names what still runs when ctx ends.
 func (a *Agent) StopAll(ctx context.Context) error {
 	a.reports.mute()
 	a.mu.Lock()
@@ -46,6 +46,7 @@ func (a *Agent) StopAll(ctx context.Context) error {
 			}
 		})
 	}
+	err := a.commands.end(ctx, api.Ref{}, errCommandClosing)
 	wg.Wait()
-	return errors.Join(errs...)
+	return errors.Join(append(errs, err)...)
 }

@@ -58,7 +58,7 @@ func ephemeralData(t *testing.T, n *node, asleepFirst bool, last api.Desired) {
 		n.want(ref1, last)
 	}
 	synctest.Wait()
-	if _, err := os.Stat(n.dataDir(ref1)); !errors.Is(err, os.ErrNotExist) || n.record(ref1) != nil || len(n.agent.fates.marked()) > 0 {
+	if _, err := os.Stat(n.dataDir(ref1)); !errors.Is(err, os.ErrNotExist) || n.record(ref1) != nil || len(n.agent.ephemeral.list()) > 0 {
 		t.Error("data, its record or its mark is left")
 	}
 	if _, err := os.Stat(filepath.Join(outside, "f")); err != nil {
@@ -146,7 +146,7 @@ func TestEphemeralDataTenKilled(t *testing.T) {
 
 func tenKilled(t *testing.T, n *node, idle bool, stop func(*testing.T, *node), ended, reported bool) {
 	n.put(ephemeralService)
-	n.onTerm.set(func(*proc) {})
+	n.onTerm.set(func(*fakeProcess) {})
 	n.open()
 	n.want(ref1, api.DesiredAsleep)
 	if err := n.agent.Wake(t.Context(), ref1); err != nil {
@@ -194,13 +194,13 @@ func TestRemovalFinished(t *testing.T) {
 		}
 		time.Sleep(2 * time.Minute)
 		n.expect(ref1, api.StateAsleep, gateAsleep)
-		if err := n.agent.fates.condemn(ref1); err != nil {
+		if err := n.agent.ephemeral.condemned.set(ref1, true); err != nil {
 			t.Fatal(err)
 		}
 		n.stop()
 		n.open()
 		n.expect(ref1, api.StateAsleep, gateAsleep)
-		if n.hasData(ref1) || len(n.agent.fates.marked()) > 0 {
+		if n.hasData(ref1) || len(n.agent.ephemeral.list()) > 0 {
 			t.Error("data, or its mark, is left")
 		}
 	})
@@ -236,7 +236,7 @@ func TestPersistentData(t *testing.T) {
 		n.expect(ref1, api.StateRunning, gateOpen)
 		n.remove(ref1)
 		synctest.Wait()
-		if !n.hasData(ref1) || n.process(ref1) != nil || n.record(ref1) != nil || n.agent.ports.inUse() != 0 {
+		if !n.hasData(ref1) || n.process(ref1) != nil || n.record(ref1) != nil || n.agent.ports.InUse() != 0 {
 			t.Error("not removed, or its data is")
 		}
 		if _, known := n.agent.Observed(ref1); known {

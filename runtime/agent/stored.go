@@ -5,12 +5,13 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 )
 
-// newRun returns a run that has the first thing that its program stores reported at once:
-// should this node be lost, the instance can't go on elsewhere without it.
-func (s *supervisor) newRun(rec record) *run {
-	r := &run{rec: rec}
+// newRun returns a run that reports at once when its program stores something for the first time: if
+// this node is lost after that, the instance can't go on elsewhere without its data.
+func (s *supervisor) newRun(rec records.Record) *run {
+	r := &run{rec: rec, began: s.agent.cfg.Now(), endView: func() {}}
 	r.stored = func() {
 		r.noData.Store(false)
 		s.post(s.publish)
@@ -18,7 +19,7 @@ func (s *supervisor) newRun(rec record) *run {
 	return r
 }
 
-// watchData finds out whether a run begins with an empty data directory.
+// watchData finds out whether a run begins without data, and watches for the first ones.
 func (a *Agent) watchData(r *run) {
 	r.noData.Store(true) // first: it may be over as soon as it is watched
 	if !a.cfg.Storage.WatchData(r.rec.Ref, r.stored) {
@@ -26,11 +27,10 @@ func (a *Agent) watchData(r *run) {
 	}
 }
 
-// surveyShare is the part of one processor, 1/n, that Survey may take.
+// Survey may take 1/surveyShare of a processor.
 const surveyShare = 20
 
-// Survey tells the cluster which instances have stored nothing, where it does not know: they
-// slept since before anybody looked, or it could not be told yet.
+// Survey tells the cluster which instances have stored nothing, where it does not know yet.
 func (a *Agent) Survey(ctx context.Context) {
 	for asg := range a.cfg.Specs.Assigned {
 		if i := asg.Instance; i.Observed == nil || i.Observed.NoData || asg.Leaving || !asg.Service.Persist() {
@@ -38,7 +38,7 @@ func (a *Agent) Survey(ctx context.Context) {
 		}
 		began := a.cfg.Now()
 		done := make(chan struct{})
-		if a.post(asg.Instance.Ref(), func(s *supervisor) { s.tellData(); close(done) }) != nil {
+		if a.post(asg.Instance.Ref(), func(s *supervisor) { s.reportNoData(); close(done) }) != nil {
 			continue // moved or removed meanwhile, or ten is closing
 		}
 		select {
@@ -54,8 +54,8 @@ func (a *Agent) Survey(ctx context.Context) {
 	}
 }
 
-// tellData repeats what was last observed, with what there is in the data directory now.
-func (s *supervisor) tellData() {
+// reportNoData repeats the last observation if the data directory has been filled or emptied since.
+func (s *supervisor) reportNoData() {
 	last := s.observed.Load()
 	if last == nil || s.instance == nil || last.Generation != s.instance.Generation || s.m.DataOn != "" {
 		return
@@ -63,7 +63,7 @@ func (s *supervisor) tellData() {
 	o := last.Clone()
 	if s.m.Phase.atRest() {
 		s.noData = s.agent.cfg.Storage.NoData(s.ref)
-		o.NoData = s.noData
+		o.NoData = s.noData && !s.agent.commands.any(s.ref)
 	}
 	if known := s.instance.Observed; known != nil && known.NoData == o.NoData {
 		return
@@ -72,16 +72,16 @@ func (s *supervisor) tellData() {
 	s.agent.reports.put(api.Report{Ref: s.ref, Observed: *o, DataHere: s.saidHere})
 }
 
-// syncData hears where the instance's data are.
+// syncData takes in where the instance's data are.
 func (s *supervisor) syncData(before *api.Instance) {
 	from, i := s.agent.dataOn(s.instance), s.instance
 	switch {
 	case from == "" && s.m.DataOn != "":
-		s.agent.logError("fetched data not noted", s.ref, s.agent.arrivals.known(s.ref))
+		s.agent.logError("fetched data not noted", s.ref, s.agent.transfers.setKnown(s.ref))
 		s.noData = s.agent.cfg.Storage.NoData(s.ref) // it may have had to go on without
 		s.handle(onDataHere, "")
 	case from == "":
-	case (s.run != nil || s.launched != nil) && s.agent.arrivals.has(s.ref, i.Generation):
+	case (s.run != nil || s.launched != nil) && s.agent.transfers.fetched(s.ref, i.Generation):
 		s.dataHere = i.Generation // the program works on them; the cluster has not heard yet
 	case from != s.m.DataOn, s.m.Phase == fetching && before != nil && before.Generation != i.Generation:
 		s.noData = i.Observed != nil && i.Observed.NoData || i.DataNode == "" || i.DataNode == api.DataNone

@@ -82,7 +82,7 @@ func TestNoDataIsTold(t *testing.T) {
 		n.expect(ref1, api.StateAsleep, gateAsleep)
 		expect("at the end of the run", true)
 		s.fill(true)
-		if err := n.agent.Still(t.Context(), ref1, func() error { return nil }); err != nil {
+		if err := n.agent.WhileAtRest(t.Context(), ref1, func() error { return nil }); err != nil {
 			t.Fatal(err)
 		}
 		expect("somebody has changed its data while it slept", false)

@@ -20,12 +20,11 @@ import (
 // the agent give it away all the same. The returned function ends that process.
 func (n *realNode) takePort(t *testing.T) (port int, leave func()) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	port, err := n.agent.ports.Take()
 	if err != nil {
 		t.Fatal(err)
 	}
-	port = l.Addr().(*net.TCPAddr).Port
-	_ = l.Close()
+	n.agent.ports.Free(port)
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = []string{envProgram + "=stranger", "PORT=" + strconv.Itoa(port)}
 	out, err := cmd.StdoutPipe()
@@ -38,8 +37,7 @@ func (n *realNode) takePort(t *testing.T) (port int, leave func()) {
 	if _, err := out.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}
-	n.agent.ports.listen = func(int) bool { return true }
-	n.agent.ports.ranges = [2]portRange{{all: []int{port}}}
+	n.agent.ports.CanListen = func(p int) bool { return p == port }
 	return port, func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()

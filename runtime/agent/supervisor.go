@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/slots"
 	"github.com/tenement-fleet/tenement/runtime/limits"
 )
 
@@ -36,20 +37,23 @@ type supervisor struct {
 	instance *api.Instance // as last seen
 	spec     *api.Service  // the service that was last looked at
 	checked  uint64        // and its revision
-	revision uint64        // the newest one that the run is as good as started from; the one that was given up with
+	revision uint64        // the newest one that needs no restart of the run; of a failed instance, the one that failed
 	sum      string        // and its specSum
 	exitCode *int          // of the last run
 	hits     limits.Hits   // of the last run, as last looked at
-	starved  bool          // it had used up its CPU more often than not, since it was looked at before
+	starved  bool          // since the look before, it had used up its CPU more often than not
 	hindered string        // what holds the program back, as last looked at
-	saidHere bool          // the last report said so of the present one
-	dataHere uint64        // the generation for which its data have been fetched, as the cluster should know
-	noData   bool          // it is known that there is nothing to keep, here or on the node that has its data
+	failure  string        // why the last run ended, while the next one is being started
+	saidHere bool          // the last report said that the data are here
+	dataHere uint64        // the generation for which its data have been fetched; reports say so
+	noData   bool          // there is known to be nothing to keep, here or on the node that has its data
+
+	turnState
 
 	run      *run
 	launched chan launchResult // not nil while the driver is starting the program
 	slot     bool              // holds a start slot
-	turn     *turn             // the last one, for a start slot or to fetch its data
+	turn     *slots.Turn       // the last one, for a start slot or to fetch its data
 
 	up, down []*ticket // who waits for it to be up; to be at rest
 
@@ -65,7 +69,7 @@ type supervisor struct {
 	timer           *time.Timer
 }
 
-// ticket is one caller who waits.
+// ticket is a caller who waits.
 type ticket struct {
 	ctx    context.Context //nolint:containedctx // to tell who still waits
 	answer chan error      // capacity 1
@@ -77,7 +81,7 @@ func newSupervisor(a *Agent, ref api.Ref, asg api.Assignment) *supervisor {
 		agent:    a,
 		ref:      ref,
 		kick:     make(chan struct{}, 1),
-		m:        rest(asg, o),
+		m:        machineAtRest(asg, o),
 		instance: asg.Instance,
 		timer:    time.NewTimer(time.Hour),
 
@@ -85,6 +89,10 @@ func newSupervisor(a *Agent, ref api.Ref, asg api.Assignment) *supervisor {
 	}
 	if o != nil {
 		s.revision, s.exitCode, s.noData = o.ServiceRevision, o.ExitCode, o.NoData
+		if i := asg.Instance; i != nil && i.ServiceRevision != 0 && o.State == api.StateStarting {
+			s.revision = 0 // a start that was cut off has proved nothing
+		}
+		s.settings, s.seenSettings = o.SettingsRevision, o.SettingsRevision
 		s.observed.Store(o)
 	} else if i := asg.Instance; i != nil && a.dataOn(i) == "" {
 		s.noData = a.cfg.Storage.NoData(ref) // or its node could be lost before its first run tells
@@ -96,7 +104,7 @@ func newSupervisor(a *Agent, ref api.Ref, asg api.Assignment) *supervisor {
 	return s
 }
 
-// post has f done in the supervisor's goroutine; false when it has none any more.
+// post has the supervisor's goroutine call f; false when that has ended.
 func (s *supervisor) post(f func()) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,13 +138,17 @@ func (s *supervisor) execute() {
 		}
 		select {
 		case <-s.agent.ctx.Done():
-			s.letGo()
+			s.detach()
 			return
 		case <-s.kick:
 			for _, f := range s.takeInbox() {
 				f()
 			}
 		case r := <-s.launched:
+			if s.agent.ctx.Err() != nil { // a start that Close has cut off is no failure: detach takes it
+				s.launched <- r
+				continue
+			}
 			s.onLaunched(r)
 		case <-exited:
 			s.onExited()
@@ -163,8 +175,8 @@ func (s *supervisor) retire() bool {
 	return true
 }
 
-// letGo leaves everything running for the next ten to find.
-func (s *supervisor) letGo() {
+// detach ends the supervisor and leaves the program running for the next ten.
+func (s *supervisor) detach() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
@@ -181,7 +193,7 @@ func (s *supervisor) letGo() {
 	}
 }
 
-// handle takes the machine one step further and does what it says.
+// handle hands the machine an event and takes the actions that it returns.
 func (s *supervisor) handle(ev event, detail string) {
 	now := s.agent.cfg.Now()
 	before := s.m
@@ -192,12 +204,13 @@ func (s *supervisor) handle(ev event, detail string) {
 	}
 	s.agent.metrics.restarts.Add(float64(next.Restarts - before.Restarts))
 	if next.Purge && !before.Purge {
-		s.agent.logError("data not marked for removal", s.ref, s.agent.fates.condemn(s.ref))
+		s.agent.logError("data not marked for removal", s.ref, s.agent.ephemeral.condemned.set(s.ref, true))
 	}
 	for _, a := range actions {
 		s.do(a, ev)
 	}
-	s.keepIntent()
+	s.saveSleepIntent()
+	s.followProof()
 	s.publish()
 	if next.Phase.idle() || next.Phase.serving() {
 		s.down = answerAll(s.down, nil)
@@ -212,22 +225,22 @@ func (s *supervisor) beginPhase() {
 
 func (s *supervisor) changePhase(from phase, now time.Time) {
 	to := s.m.Phase
-	switch {
-	case from == pending && to == launching:
-		s.agent.metrics.phase(waitQueued, now.Sub(s.phaseBegan))
-	case from == launching && to == starting:
-		s.agent.metrics.phase(waitStarting, now.Sub(s.phaseBegan))
-	case from == starting && to == running:
-		s.agent.metrics.phase(waitReady, now.Sub(s.phaseBegan))
+	if name, ok := startPhases[[2]phase{from, to}]; ok {
+		s.agent.metrics.phases.WithLabelValues(name).Observe(now.Sub(s.phaseBegan).Seconds())
 	}
 	s.cancelPhase()
 	s.beginPhase()
-	if s.slot && to != launching && to != starting {
-		s.slot = false
-		s.agent.slots.release(s.ref.Service)
+	s.stopReadying()
+	if to != launching && to != starting {
+		s.releaseSlot()
+	}
+	if to == backoff {
+		s.failure = s.m.Reason
+	} else if to != pending && to != launching && to != starting {
+		s.failure = ""
 	}
 	if to == failed {
-		s.revision = s.m.Service.Revision // a later one is a reason to try again
+		s.revision, s.settings = s.m.Service.Revision, s.instance.SettingsRevision() // a later one is a reason to try again
 	}
 	if !to.serving() {
 		s.checkAt, s.idleAt = time.Time{}, time.Time{}
@@ -235,14 +248,14 @@ func (s *supervisor) changePhase(from phase, now time.Time) {
 		s.idleIn(s.m.Service.IdleTimeout.Std())
 	}
 	level := slog.LevelDebug
-	if to == backoff || to == failed || to == unhealthy {
+	if to == backoff || to == failed || to == unhealthy || to == stopped && s.m.Reason != "" {
 		level = slog.LevelWarn // the operator's to know
 	}
 	s.agent.cfg.Logger.Log(s.phaseCtx, level, "instance "+to.String(), "instance", s.ref, "from", from.String(), "reason", s.m.Reason)
 }
 
-// during does work while the present phase lasts, and then, in the supervisor's
-// goroutine, what work returned.
+// during does work in the background while the present phase lasts. If it still lasts then, the
+// supervisor's goroutine calls what work returned.
 func (s *supervisor) during(work func(ctx context.Context) (then func())) {
 	seq := s.phaseSeq
 	s.inBackground(func(ctx context.Context) {
@@ -255,8 +268,8 @@ func (s *supervisor) during(work func(ctx context.Context) (then func())) {
 	})
 }
 
-// inBackground does work in a goroutine of the agent's; ctx ends with the present phase,
-// whatever context the caller may have, or with cancel.
+// inBackground does work in a goroutine of the agent's. ctx ends with the present phase or with cancel,
+// not with any context of the caller's.
 //
 //nolint:contextcheck // see above
 func (s *supervisor) inBackground(work func(ctx context.Context)) (cancel context.CancelFunc) {
@@ -270,7 +283,7 @@ func (s *supervisor) inBackground(work func(ctx context.Context)) (cancel contex
 
 func (s *supervisor) setTimer() {
 	var next time.Time
-	for _, t := range []time.Time{s.m.Deadline, s.checkAt, s.idleAt} {
+	for _, t := range []time.Time{s.m.Deadline, s.checkAt, s.idleAt, s.provedAt} {
 		if !t.IsZero() && (next.IsZero() || t.Before(next)) {
 			next = t
 		}
@@ -288,11 +301,14 @@ func due(t, now time.Time) bool { return !t.IsZero() && !t.After(now) }
 func (s *supervisor) tick() {
 	now := s.agent.cfg.Now()
 	if due(s.m.Deadline, now) {
-		s.handle(onDeadline, s.elsewhere())
+		s.handle(onDeadline, s.whyLate())
 	}
 	if due(s.checkAt, now) {
 		s.checkAt = time.Time{}
 		s.check()
+	}
+	if due(s.provedAt, now) {
+		s.sleepAgain()
 	}
 	if due(s.idleAt, now) {
 		s.idleAt = time.Time{}
@@ -317,7 +333,7 @@ func (s *supervisor) tryIdle() {
 	s.idleIn(max(wait, 10*time.Millisecond))
 }
 
-// sync hears what is desired now.
+// sync takes in what is desired now.
 func (s *supervisor) sync() {
 	asg, ok := s.agent.cfg.Specs.Assignment(s.ref)
 	if !ok {
@@ -328,12 +344,13 @@ func (s *supervisor) sync() {
 		return
 	}
 	before := s.instance
-	s.instance, s.m.Service = asg.Instance, asg.Service
-	s.markFence()
+	s.instance, s.m.Service, s.incomplete = asg.Instance, asg.Service, asg.Incomplete
+	s.recordFence()
 	if asg.Fenced && !s.m.Fenced {
 		s.handle(onFenced, "")
 	}
 	if want := asg.Instance.Desired; want != s.m.Want {
+		s.endProving()
 		s.handle(wantEvent(want), "")
 	}
 	s.syncData(before)
@@ -362,6 +379,9 @@ func (s *supervisor) ask(t *ticket, ev event) {
 		t.answer <- nil
 		return
 	}
+	if ev != onRoll {
+		s.endProving()
+	}
 	if ev == onSleep || ev == onStop {
 		s.down = append(s.down, t)
 	} else {
@@ -370,7 +390,7 @@ func (s *supervisor) ask(t *ticket, ev event) {
 		}
 		s.up = append(s.up, t)
 		if s.turn != nil {
-			s.turn.hurry()
+			s.turn.Hurry()
 		}
 	}
 	before := s.m.Phase
@@ -387,21 +407,27 @@ func answerAll(tickets []*ticket, err error) []*ticket {
 	return nil
 }
 
-// answer lets go of everybody who waits for the instance to be up.
+// answer answers everybody who waits for the instance to be up.
 func (s *supervisor) answer(a action) {
 	if len(s.up) == 0 {
 		return
 	}
 	var err error
 	if a.code != "" {
-		e := api.Errorf(a.code, "start %s: %s", s.ref, s.why(a.code))
+		e := api.Errorf(a.code, "start %s: %s", s.ref, s.reasonFor(a.code))
 		e.RetryAfter = api.Duration(a.after)
 		err = e
+		if svc := s.m.Service; deployed(svc) && unpromoted(svc) && (a.code == api.CodeFailed || a.code == api.CodeTimeout) {
+			err = trialError{e, svc}
+		}
+	} else {
+		s.publish() // who is answered may ask for the state at once
 	}
 	s.up = answerAll(s.up, err)
 }
 
-func (s *supervisor) why(code api.Code) string {
+// reasonFor says why nobody gets what he waits for.
+func (s *supervisor) reasonFor(code api.Code) string {
 	switch {
 	case code == api.CodeNotFound:
 		return "it was removed"
@@ -418,19 +444,24 @@ func (s *supervisor) why(code api.Code) string {
 	}
 }
 
-// publish makes what is observed known, if it changed.
+// publish reports what is observed, if it has changed.
 func (s *supervisor) publish() {
 	if s.m.Phase == gone {
 		s.agent.reports.forget(s.ref)
 		return
 	}
 	o := &api.Observed{
-		State: s.m.state(), Reason: s.m.Reason, Restarts: s.m.Restarts, ExitCode: s.exitCode,
-		Since: s.m.Since, ServiceRevision: s.revision, Desired: s.m.Want, Unable: s.m.unable(), NoData: s.noData,
+		State: s.m.state(), Reason: joinReasons(s.m.Reason, s.delay), Restarts: s.m.Restarts, ExitCode: s.exitCode,
+		Since: s.m.Since, ServiceRevision: s.revision, SettingsRevision: s.settings,
+		Desired: s.m.Want, Unable: s.m.unable(), NoData: s.noData,
 	}
 	if s.run != nil && s.m.DataOn == "" {
 		o.NoData = s.run.noData.Load()
 	}
+	if o.Reason == "" && s.failure != "" {
+		o.Reason = "last time: " + s.failure
+	}
+	o.NoData = o.NoData && !s.agent.commands.any(s.ref)
 	if s.m.Want == wantGone {
 		o.Desired = ""
 	}
@@ -439,7 +470,7 @@ func (s *supervisor) publish() {
 	}
 	o.OOMKills, o.PidsRefused, o.Throttled = s.hits.OOMKills, s.hits.PidsRefused, s.starved
 	if r := s.run; r != nil && r.proc != nil {
-		o.PID, o.Isolation, o.Reason = r.proc.Handle().PID, r.rec.Driver, also(o.Reason, s.hindered)
+		o.PID, o.Isolation, o.Reason = r.proc.Handle().PID, r.rec.Driver, joinReasons(o.Reason, joinReasons(s.hindered, r.note))
 		if s.m.Phase.serving() {
 			o.Endpoint, o.Healthy = r.rec.Endpoint, s.m.Healthy
 		}

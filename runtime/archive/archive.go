@@ -1,13 +1,14 @@
 // Package archive carries a directory tree from one machine to another as a tar archive.
 //
-// Neither end trusts what is in the tree: it was made by programs, and the archive by
-// another machine. Both stay inside an [os.Root], whatever links say. Regular files,
+// Neither end trusts its input: programs have made the tree, and another machine the archive.
+// Both ends stay inside an [os.Root], wherever links lead. Regular files,
 // directories, symbolic links and hard links are carried, with mode, modification time
 // and numeric owner; sockets, FIFOs and devices are left out, and refused.
 package archive
 
 import (
 	"archive/tar"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -46,10 +47,11 @@ type names struct {
 func Write(ctx context.Context, w io.Writer, root *os.Root) error {
 	out := tarWriter{ctx, tar.NewWriter(w), make([]byte, bufferSize)}
 	a := writer{ctx: ctx, put: out.put, names: make(map[inode]*names)}
-	if err := tree.Walk(root, ".", a.add); err != nil {
-		return fmt.Errorf("write archive: %w", err)
+	err := tree.Walk(root, ".", a.add)
+	if err == nil {
+		err = out.Close()
 	}
-	if err := out.Close(); err != nil {
+	if err != nil {
 		return fmt.Errorf("write archive: %w", err)
 	}
 	return nil
@@ -186,8 +188,8 @@ type reader struct {
 	// clone gives a file the contents of another; nil for an archive.
 	clone func(to, from *os.File, size int64) error
 	since int64 // bytes since room was asked for last
-	// branch is the directories that hold what comes, from the root down. One is complete when
-	// something comes that it does not hold: an archive is written a directory after the other.
+	// branch is the directories that hold the present entry, from the root down. An archive has one
+	// directory after the other: so one is complete when an entry comes that it does not hold.
 	branch []dir
 }
 
@@ -314,7 +316,7 @@ func (x *reader) fill(f *os.File, size int64, in io.Reader) error {
 		if _, err := io.ReadFull(in, buf); err != nil {
 			return fmt.Errorf("read contents: %w", err)
 		}
-		if !zero(buf) {
+		if !bytes.Equal(buf, zeros[:len(buf)]) {
 			if _, err := f.WriteAt(buf, at); err != nil {
 				return err
 			}
@@ -332,20 +334,7 @@ func (x *reader) fill(f *os.File, size int64, in io.Reader) error {
 // seekData is SEEK_DATA of lseek(2): the next part of a file that is no hole.
 const seekData = 3
 
-func zero(b []byte) bool {
-	for len(b) >= 8 {
-		if b[0]|b[1]|b[2]|b[3]|b[4]|b[5]|b[6]|b[7] != 0 {
-			return false
-		}
-		b = b[8:]
-	}
-	for _, c := range b {
-		if c != 0 {
-			return false
-		}
-	}
-	return true
-}
+var zeros [bufferSize]byte
 
 // attributes gives a file or a directory its owner, mode and time. A file does not keep
 // the bits that would lend its owner's rights to whoever runs it.

@@ -18,7 +18,8 @@ func (d *dir) holds(name string) bool {
 }
 
 // reach returns the innermost directory of the branch that holds a file, and the file's name in
-// it: so it costs no more to reach one deep down. Those that don't hold it are complete.
+// it, so that a file deep down costs no more than another. Directories that don't hold it are
+// complete.
 func (x *reader) reach(name string) (*os.Root, string, error) {
 	last := len(x.branch) - 1
 	for ; last > 0 && !x.branch[last].holds(name); last-- {
@@ -39,7 +40,7 @@ func (x *reader) reach(name string) (*os.Root, string, error) {
 	return d.root, name[len(d.header.Name)+1:], nil
 }
 
-// leave gives the last directory its attributes, which may forbid to make anything in it.
+// leave gives the last directory its attributes: they may forbid to make anything more in it.
 func (x *reader) leave() error {
 	last := len(x.branch) - 1
 	d := x.branch[last]

@@ -1,9 +1,9 @@
 // Package driver is the contract between the agent that supervises instances and the
 // several ways to run one: a bare process, namespaces, a sandbox.
 //
-// A driver starts a program and hands out a [Process]; what identifies the process, its
-// [Handle], outlives ten: the next ten hands it to Recover and goes on as if it had
-// started the program itself. Package drivertest holds the suite every driver passes.
+// A driver starts a program and hands out a [Process]. The process's [Handle] outlives ten:
+// the next ten hands it to Recover and goes on as if it had started the program itself.
+// Package drivertest holds the suite that every driver passes.
 package driver
 
 import (
@@ -24,8 +24,8 @@ var ErrGone = errors.New("recover process: it has ended")
 // the driver needs; the text names what is missing and what to do about it.
 var ErrUnsupported = errors.New("isolation not supported here")
 
-// EnvStart is the environment variable that carries [Spec.Start] to the program, by
-// which a process started just before ten was killed can be found again.
+// EnvStart is the environment variable that carries [Spec.Start] to the program. By it the next
+// ten finds a process that was started just before ten was killed.
 const EnvStart = "TENEMENT_START"
 
 // Spec is everything that a driver needs to start one program.
@@ -41,8 +41,12 @@ type Spec struct {
 	Env []string
 	Dir string // working directory, absolute
 	// Stdout and Stderr become the program's fds 1 and 2; they stay the caller's to
-	// close. Stdin is /dev/null.
-	Stdout, Stderr *os.File
+	// close. The same goes for Stdin, which is /dev/null if nil.
+	Stdin, Stdout, Stderr *os.File
+	// Attached has the program killed when ten ends, when the thread that called Start ends, and by Release.
+	Attached bool
+	// Terminal makes Stdin the controlling terminal of an attached program.
+	Terminal bool
 
 	// UID and GID are the program's user and group, its own alone; 0 is ten's.
 	UID, GID int
@@ -57,8 +61,20 @@ type Spec struct {
 	Data   string  // its data directory, where it may write
 	Socket string  // the directory of its unix socket, likewise
 	Mounts []Mount // further paths
-	// Hidden are paths that it must not see, though they may be below one that it sees:
-	// others' data, ten's files.
+	// App is the node's directory of the bundle that it sees as [AppDir]; empty for none. Only a build
+	// has AppWritable.
+	App         string
+	AppWritable bool
+	// Writable are relative paths. The program sees each below Dir, and it is the one below Data.
+	Writable []string
+	// Repository is a directory above Dir that it may read; empty for none.
+	Repository string
+	// Libraries are directories of installed packages that it may read, where they exist.
+	Libraries []string
+	// Beside is the path of another program whose files it may read; empty for none.
+	Beside string
+	// Hidden are paths that it must not see, others' data and ten's files, even if they are below a
+	// path that it sees.
 	Hidden []string
 	// Root is a directory to be seen as /; empty: the node's system directories.
 	Root string
@@ -121,16 +137,16 @@ type Process interface {
 // SocketOwner is implemented by a Process that can tell its sockets from others'.
 type SocketOwner interface {
 	// OwnsSocket reports whether the process, or anything that it has started, holds the
-	// socket with this inode; true also when that can't be told and nobody else is seen to
-	// hold it. Otherwise holder is the pid of somebody who does, 0 if there is none to be
+	// socket with this inode. It is true also when that can't be told and nobody else is seen to
+	// hold the socket. Otherwise holder is the pid of somebody who holds it; 0 if nobody is
 	// found.
 	OwnsSocket(inode uint64) (owned bool, holder int)
 }
 
 // Listener is implemented by a Process that can tell on what its program listens.
 type Listener interface {
-	// Ports returns the TCP ports on which the process, or anything that descends from it,
-	// listens, as far as that can be seen; in order.
+	// Ports returns, in order, the TCP ports on which the process and its descendants are seen to
+	// listen.
 	Ports() []int
 }
 
@@ -138,6 +154,20 @@ type Listener interface {
 // [Spec.UID].
 type UserOwner interface {
 	OwnUsers() bool
+}
+
+// Confiner is implemented by a Driver that gives programs a root directory of their own.
+type Confiner interface {
+	// Unseen returns what a mount has to name, if a path exists on the node and not for the program of
+	// spec. Otherwise, and for a path that no program may see, it returns "".
+	Unseen(spec Spec, path string) string
+}
+
+// Refresher is implemented by a Driver that has work to do for a program to see its directory change.
+type Refresher interface {
+	// Refresh returns at once. The work goes on until ctx or the program ends. report hears of a
+	// failure that lasts.
+	Refresh(ctx context.Context, h Handle, report func(error))
 }
 
 // Driver is one way to run a program.
@@ -153,7 +183,7 @@ type Driver interface {
 	// Recover finds a process that an earlier ten started. ErrGone when it has ended.
 	Recover(ctx context.Context, h Handle) (Process, error)
 	// FindStart looks for a live process by the Start of its Spec, for a start whose
-	// handle never reached the disk. ErrGone when there is none. The handle may be of
-	// one that has just ended; then Recover says so.
+	// handle never reached the disk. ErrGone when there is none. The process may have just
+	// ended; then Recover says so.
 	FindStart(ctx context.Context, start string) (Handle, error)
 }

@@ -130,3 +130,11 @@ func (p *process) Release() {
 func (p *process) record(op Op) {
 	p.program.machine.record(op, p.program.spec.Ref, p.program.handle.Start, nil)
 }
+
+// Freeze implements driver.Freezer. A fake program has no process, and goes on.
+func (d *fakeDriver) Freeze(context.Context, driver.Handle) (func() error, error) {
+	return func() error { return nil }, nil
+}
+
+// Thaw implements driver.Freezer.
+func (d *fakeDriver) Thaw(driver.Handle) error { return nil }

@@ -235,3 +235,47 @@ func BenchmarkCycle(b *testing.B) {
 		p.Release()
 	}
 }
+
+// TestNextTen: what one ten has started the next one finds, until it has ended; and until then it
+// holds its output open.
+func TestNextTen(t *testing.T) {
+	m := fake.NewMachine(func(driver.Spec) fake.Behaviour { return fake.Behaviour{} })
+	defer m.Close()
+	first, next := m.Driver(api.IsolationNamespace), m.Driver(api.IsolationNamespace)
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	p, err := first.Start(t.Context(), driver.Spec{Ref: ref, Start: "s1", Stdout: w})
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = w.Close()
+	p.Release()
+	h, err := next.FindStart(t.Context(), "s1")
+	if err != nil || h != m.Running(ref)[0] {
+		t.Fatalf("FindStart = %+v, %v", h, err)
+	}
+	q, err := next.Recover(t.Context(), h)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.SetReadDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("the output of a program that runs: %v", err)
+	}
+	if m.Crash(ref, driver.Exit{Known: true, Code: 9}); q.Exit().Code != 9 {
+		t.Errorf("crashed: %+v", q.Exit())
+	}
+	if err := r.SetReadDeadline(time.Time{}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the output of a program that has ended: %v", err)
+	}
+	if _, err = next.Recover(t.Context(), h); !errors.Is(err, driver.ErrGone) {
+		t.Errorf("Recover = %v", err)
+	}
+}

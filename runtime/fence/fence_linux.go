@@ -57,7 +57,7 @@ func Open(cfg Config) (*Fence, error) {
 	return &Fence{cfg: cfg, file: f, lease: l}, nil
 }
 
-// Watch sees to it that a guard of this process's watches over the lease as it is on file.
+// Watch starts a guard of this process's, if there is none, for the lease that is on file.
 func (f *Fence) Watch() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -67,7 +67,7 @@ func (f *Fence) Watch() error {
 	return f.start(f.lease)
 }
 
-// start starts a guard, for which that lease is on file from the first.
+// start writes the lease to the file and starts a guard for it.
 func (f *Fence) start(l Lease) error {
 	if f.closed {
 		return errors.New("start guard of leases: closed")
@@ -93,8 +93,8 @@ func (f *Fence) start(l Lease) error {
 	return nil
 }
 
-// Extend puts off the end. Only when it returns nil may programs rely on that: then there
-// is a guard, too.
+// Extend puts off the end of the lease. Programs may rely on the new end only when Extend returns
+// nil: then there is a guard, too.
 func (f *Fence) Extend(end time.Duration) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -110,15 +110,11 @@ func (f *Fence) Extend(end time.Duration) error {
 	return nil
 }
 
-// Rest says that there is nothing to guard for now. No guard, of this process's or of an
-// earlier one's, kills anything afterwards.
+// Rest ends the guard, because there is nothing to guard for now. No guard of an earlier process
+// kills anything afterwards either.
 func (f *Fence) Rest() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.rest()
-}
-
-func (f *Fence) rest() error {
 	c := f.child
 	f.child = nil
 	var err error
@@ -148,8 +144,8 @@ func (f *Fence) Close() error {
 	return errors.Join(err, f.file.Close())
 }
 
-// mind waits until the guard has ended. If that was not meant to be, the next Extend
-// starts another one.
+// mind waits until the guard has ended. If nobody meant it to end, the next Extend starts another
+// one.
 func (f *Fence) mind(c *child) {
 	c.await()
 	f.mu.Lock()
@@ -169,7 +165,7 @@ type child struct {
 	over    sync.Once
 }
 
-// startChild starts a guard in a session of its own, which has nothing of ours.
+// startChild starts a guard in a session of its own, without any descriptor of ours.
 func startChild(cfg Config) (_ *child, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
@@ -200,7 +196,7 @@ func startChild(cfg Config) (_ *child, err error) {
 	return c, err
 }
 
-// begin returns once the guard has said that it is there.
+// begin waits until the guard has said that it is there.
 func (c *child) begin() error {
 	if err := c.socket.SetReadDeadline(time.Now().Add(readyWait)); err != nil {
 		return err
@@ -211,7 +207,7 @@ func (c *child) begin() error {
 	return c.socket.SetReadDeadline(time.Time{})
 }
 
-// release has the guard look at the file, which names it.
+// release tells the guard that the file names it.
 func (c *child) release() error {
 	_, err := c.socket.Write([]byte{1})
 	return err

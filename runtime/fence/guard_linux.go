@@ -12,26 +12,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guardName is what a guard is called in lists of processes, and how it is told what it is.
+// guardName is the name of a guard in lists of processes. It also tells the process that it is one.
 const guardName = "ten: guard of leases"
 
 const (
 	// socketFD is the guard's end of the socket to the ten that started it.
 	socketFD = 3
-	// again is how often it is looked for what runs without a lease.
+	// again is the pause between two looks for programs without a lease.
 	again = 500 * time.Millisecond
 )
 
-// Killer ends what must not run without a lease. It returns how many still run, as far as
-// it knows. It kills nothing that was started after expired has last returned false, which
-// it calls before each kill.
+// Killer ends the programs that must not run without a lease, and returns how many still run, as
+// far as it knows. It calls expired before each kill, and kills nothing more once that is false.
 type Killer func(ctx context.Context, expired func() bool) (left int, err error)
 
 // IsGuard reports whether a process with these arguments was started as a guard.
 func IsGuard(args []string) bool { return len(args) > 0 && args[0] == guardName }
 
-// Guard is the whole life of the process that was started with these arguments; it returns
-// the exit code. What it kills by gets the rest of them, those of [Config].
+// Guard is the main function of a guard, which was started with these arguments. It returns the
+// exit code. killer gets the arguments of [Config].
 func Guard(args []string, killer func(args []string) (Killer, error)) int {
 	signal.Ignore(unix.SIGHUP, unix.SIGINT, unix.SIGPIPE) // those are ten's
 	if len(args) < 4 {
@@ -63,7 +62,7 @@ type guard struct {
 }
 
 func (g *guard) open(path string) (err error) {
-	// It is the last to go when memory runs out, if that may be.
+	// When memory runs out the guard is to be the last to go; only root may ask for that.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)
 	g.file, err = os.Open(path) //nolint:gosec // ten says which
 	return err
@@ -90,7 +89,7 @@ func (g *guard) report() error {
 	}
 }
 
-// run returns when there is nothing to guard any more.
+// run guards until there is nothing left to guard.
 func (g *guard) run() error {
 	for {
 		l, err := readLease(g.file)
@@ -110,13 +109,13 @@ func (g *guard) run() error {
 		if left == 0 && err == nil && tenIsGone() {
 			return nil
 		}
-		// A ten that hung, and goes on, may be about to start one still.
+		// A ten that hung may go on, and be about to start another one.
 		time.Sleep(again)
 	}
 }
 
-// expired reports whether what runs must not: nobody has replaced this guard or given it
-// more time.
+// expired reports whether the lease has ended, and this guard is still the one that is named in the
+// file.
 func (g *guard) expired() bool {
 	l, err := readLease(g.file)
 	return errors.Is(err, errTorn) || err == nil && l.Guard == g.name && l.expired(g.boot, Now())

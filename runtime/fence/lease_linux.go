@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lease is what is on file.
+// Lease is the content of the file.
 type Lease struct {
 	// BootID names the boot of the machine that End is counted from.
 	BootID string `json:"boot_id"`
@@ -96,7 +96,7 @@ func readOnce(f *os.File) (l Lease, err error) {
 	return l, nil
 }
 
-// deleted reports whether the file is in no directory any more.
+// deleted reports whether the file has been deleted.
 func deleted(f *os.File) bool {
 	var st unix.Stat_t
 	return unix.Fstat(int(f.Fd()), &st) == nil && st.Nlink == 0

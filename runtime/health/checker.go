@@ -45,11 +45,13 @@ func NewChecker(cfg CheckerConfig) *Checker {
 	return &Checker{timeout: cfg.Timeout, domain: cfg.Domain}
 }
 
-// Check returns nil when the program at ep answers GET path with status 200, redirects
-// not followed, or, when path is empty, accepts a connection. Otherwise the error says
-// what happened instead. A program may serve the hosts that visitors use and no others, or
-// redirect to HTTPS: one that refuses localhost for such a reason is asked for the instance's own,
-// as by a proxy that visitors reach over HTTPS.
+// Check returns nil when the program at ep answers GET path with status 200. It follows no
+// redirects. When path is empty, it is enough that the program accepts a connection. Otherwise the
+// error says what happened instead.
+//
+// Some programs serve only the hosts that visitors use, or redirect to HTTPS. If a program refuses
+// localhost for such a reason, Check asks for the instance's own host, as a proxy does that visitors
+// reach over HTTPS.
 func (c *Checker) Check(ctx context.Context, ref api.Ref, ep api.Endpoint, path string) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, fmt.Errorf("%w within %v", ErrNoAnswer, c.timeout))
 	defer cancel()

@@ -13,8 +13,8 @@ type listener struct {
 }
 
 // claim is who listens on a waiter's port, and whether he may. Judging takes too long for
-// the loop that looks on behalf of everybody, so the waiter's own goroutine does it. The
-// rest belongs to the loop and, while the waiter judges, to the waiter.
+// the loop that looks on behalf of everybody, so the waiter's own goroutine does it. The other
+// fields belong to the loop and, while the waiter judges, to the waiter.
 type claim struct {
 	found    chan []listener // from the loop to the waiter; takes one
 	judging  atomic.Bool
@@ -44,7 +44,7 @@ func (c *claim) forget() {
 	}
 }
 
-// put has all who listen judged, unless they were.
+// put has the waiter judge all who listen, unless it has done so. It reports whether it has to.
 func (c *claim) put(all []listener) (news bool) {
 	same := len(all) == len(c.verdicts)
 	for _, l := range all {

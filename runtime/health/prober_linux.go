@@ -15,8 +15,8 @@ import (
 // that is bound to an address other than a wildcard or loopback.
 const dumpEvery = 64
 
-// claimEvery is how often, in looks, a port on which somebody listens who may not is
-// looked at for others: who shares a port is not seen by a lookup of it.
+// claimEvery is how often, in looks, a port with a stranger on it is searched for other listeners:
+// a lookup shows only one of those that share a port.
 const claimEvery = 16
 
 // yieldEvery is below the 10 ms after which Go's scheduler preempts.
@@ -77,9 +77,6 @@ func (p *prober) close() error {
 	}
 	return nil
 }
-
-func (p *prober) enter(w *waiter) { p.socks.enter(w) }
-func (p *prober) leave(w *waiter) { p.socks.leave(w) }
 
 // wake makes a running or the next pause end at once.
 func (p *prober) wake() {

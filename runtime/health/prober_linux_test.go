@@ -2,7 +2,9 @@ package health
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -73,16 +75,45 @@ func pending(t *testing.T, l syscall.Conn) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var n int
-	if err := raw.Control(func(fd uintptr) {
-		n, err = unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-	}); err != nil {
+	var waits bool
+	if err := raw.Control(func(fd uintptr) { waits = readable(t, int(fd)) }); err != nil {
 		t.Fatal(err)
 	}
+	return waits
+}
+
+func readable(t *testing.T, fd int) bool {
+	t.Helper()
+	for {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		if err == nil {
+			return n > 0
+		}
+		if !errors.Is(err, unix.EINTR) {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A connection to a socket that is only bound could arrive just after the program's listen.
+func TestBoundSocketIsNotTried(t *testing.T) {
+	d, err := openDiag()
 	if err != nil {
-		t.Fatal(err)
+		t.Skip(err)
 	}
-	return n > 0
+	s := openSocks(d, slog.New(slog.DiscardHandler))
+	t.Cleanup(func() { _, _ = s.close(), d.close() })
+	w := &waiter{socket: filepath.Join(t.TempDir(), "s")}
+	bind(t, w.socket)
+	s.enter(w)
+	for range connectAfter {
+		if len(s.listening([]*waiter{w})) > 0 {
+			t.Fatal("ready, and nobody listens")
+		}
+	}
+	if w.sock.misses >= connectAfter {
+		t.Error("a connection was tried")
+	}
 }
 
 // A socket file alone is not enough; neither is a stale one that is replaced, nor a
@@ -127,10 +158,8 @@ func TestSocketLife(t *testing.T) {
 			if ep := <-got; ep != unixEndpoint(path) {
 				t.Errorf("got %v", ep)
 			}
-			if fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}; how == methodDiag {
-				if n, err := unix.Poll(fds, 0); n != 0 || err != nil {
-					t.Errorf("the program sees a connection that nobody meant (%d, %v)", n, err)
-				}
+			if how == methodDiag && readable(t, fd) {
+				t.Error("the program sees a connection that nobody meant")
 			}
 		})
 	}

@@ -80,8 +80,8 @@ func NewReadiness(cfg Config) *Readiness {
 // it is bound to; a socket counts once it is bound and listening.
 //
 // owns, which may be nil, reports whether the socket of an inode is the awaited program's.
-// Another's on the port does not count, and neither does the program's own while another
-// has a share of the same address. owns is asked once about each, and may take its time.
+// A stranger's socket on the port does not count. Neither does the program's own while a stranger
+// shares the same address. owns is called once for each socket, and may take its time.
 func (r *Readiness) Wait(ctx context.Context, port int, socket string, owns func(inode uint64) bool) (api.Endpoint, error) {
 	if port < 0 || port > 65535 || port == 0 && socket == "" {
 		return api.Endpoint{}, fmt.Errorf("wait for listen: port %d, socket %q: want a port from 1 to 65535, a socket or both", port, socket)
@@ -150,7 +150,7 @@ func (r *Readiness) watch() {
 		r.prober.probe(waiters)
 		end := time.Now()
 		cost.add(end.Sub(start))
-		if d := r.rest(waiters, cost, end); d > 0 {
+		if d := r.nextPause(waiters, cost, end); d > 0 {
 			r.prober.pause(d)
 		}
 	}
@@ -162,7 +162,7 @@ func (r *Readiness) keep(waiters []*waiter) []*waiter {
 	kept := waiters[:0]
 	for _, w := range waiters {
 		if w.gone.Load() || len(w.ready) > 0 {
-			r.prober.leave(w)
+			r.prober.socks.leave(w)
 			continue
 		}
 		kept = append(kept, w)
@@ -176,7 +176,7 @@ func (r *Readiness) keep(waiters []*waiter) []*waiter {
 	}
 	for _, w := range r.incoming {
 		if !w.gone.Load() {
-			r.prober.enter(w)
+			r.prober.socks.enter(w)
 			kept = append(kept, w)
 		}
 	}
@@ -188,9 +188,9 @@ func (r *Readiness) keep(waiters []*waiter) []*waiter {
 	return kept
 }
 
-// rest decides how long to pause after a look of the given cost; not at all when
-// somebody came meanwhile.
-func (r *Readiness) rest(waiters []*waiter, cost estimate, now time.Time) time.Duration {
+// nextPause returns how long to pause after a look of the given cost; 0 when somebody came
+// meanwhile.
+func (r *Readiness) nextPause(waiters []*waiter, cost estimate, now time.Time) time.Duration {
 	youngest := waiters[0].since
 	for _, w := range waiters {
 		if w.since.After(youngest) {

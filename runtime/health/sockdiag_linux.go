@@ -14,6 +14,7 @@ import (
 
 // The kernel's sock_diag protocol: linux/sock_diag.h, inet_diag.h, unix_diag.h.
 const (
+	stateClose    = 7 // also of a socket that is only bound
 	stateListen   = 10
 	tcpDiag       = 18 // TCPDIAG_GETSOCK, the older message for TCP
 	inetReqLen    = 56 // struct inet_diag_req_v2
@@ -170,18 +171,18 @@ func (d *diag) listInet(port int, each func(port int, l func() listener)) error 
 // vfsID identifies a file as unix_diag does: the device, and the inode's low half.
 type vfsID struct{ dev, ino uint32 }
 
-// unixListeners calls hit for the file of every listening unix socket.
-func (d *diag) unixListeners(hit func(vfsID)) error {
+// unixSockets calls hit for the file of every unix socket that listens or is only bound.
+func (d *diag) unixSockets(hit func(id vfsID, listens bool)) error {
 	req := make([]byte, unixReqLen)
 	req[0] = unix.AF_UNIX
-	binary.NativeEndian.PutUint32(req[4:], 1<<stateListen)
+	binary.NativeEndian.PutUint32(req[4:], 1<<stateListen|1<<stateClose)
 	binary.NativeEndian.PutUint32(req[12:], unixShowVFS)
 	return d.list(unix.SOCK_DIAG_BY_FAMILY, req, func(body []byte) {
 		if len(body) < unixMsgLen {
 			return
 		}
 		if v := attribute(body[unixMsgLen:], attrVFS); len(v) >= 8 {
-			hit(vfsID{ino: binary.NativeEndian.Uint32(v), dev: binary.NativeEndian.Uint32(v[4:])})
+			hit(vfsID{ino: binary.NativeEndian.Uint32(v), dev: binary.NativeEndian.Uint32(v[4:])}, body[2] == stateListen)
 		}
 	})
 }

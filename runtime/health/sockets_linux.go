@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// connectAfter is how many looks in a row at a socket's file must find nobody who
-// listens before a connection is tried: some filesystems report other inodes to
+// connectAfter is how many looks in a row at a socket's file must find no socket
+// before a connection is tried: some filesystems report other inodes to
 // unix_diag than to stat.
 const connectAfter = 8
 
@@ -20,7 +20,7 @@ const connectAfter = 8
 type sockWatch struct {
 	dir    *sockDir // watched; nil: the file is looked at every time
 	look   bool     // the file may be there
-	misses int      // looks that found the file, but nobody who listens
+	misses int      // looks that found the file, but not its socket
 }
 
 // sockDir is a directory that sockets are awaited in.
@@ -195,11 +195,13 @@ func (s *socks) listening(waiters []*waiter) []*waiter {
 		s.byConnect(1)
 		return s.ready
 	}
-	err := s.diag.unixListeners(func(id vfsID) {
+	err := s.diag.unixSockets(func(id vfsID, listens bool) {
 		for i := range s.candidates {
 			if c := &s.candidates[i]; c.w != nil && c.id == id {
-				s.ready = append(s.ready, c.w)
-				c.w = nil
+				if listens {
+					s.ready = append(s.ready, c.w)
+				}
+				c.w = nil // the kernel shows this socket, so no connection is needed
 			}
 		}
 	})

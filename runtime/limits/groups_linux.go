@@ -44,8 +44,8 @@ var controllers = map[string]string{
 	"memory_limit": "memory", "cpu_shares": "cpu", "cpu_limit": "cpu", "pids_limit": "pids", "io_limit": "io",
 }
 
-// Open makes the group of all instances. What the machine lacks is no error, but said by
-// [Groups.Lacks].
+// Open makes the group of all instances. [Groups.Lacks] tells what the machine lacks; that is no
+// error.
 func Open(cfg Config) *Groups {
 	g := &Groups{mountpoint: cfg.Mountpoint, lacks: make(map[string]string)}
 	if g.mountpoint == "" {
@@ -166,8 +166,8 @@ func ownGroup(file string) (string, error) {
 }
 
 // New returns the directory of a new cgroup for an instance that is started at an isolation
-// level; nil where there are none and the service asks for nothing. The rest of its limits is
-// for [Groups.Tighten].
+// level; nil where there are no cgroups and the service asks for no limits. [Groups.Tighten]
+// applies the rest of the limits.
 func (g *Groups) New(ref api.Ref, s *api.Service, level api.Isolation) (*os.File, error) {
 	for _, field := range s.HardLimits() {
 		if why := g.lacks[field]; why != "" {
@@ -219,9 +219,9 @@ const (
 	defaultWeight = 100
 )
 
-// atStart returns the limits that hold from the beginning. Until a program is executed, its
-// process shares ten's memory and ten waits for it: what slows it down slows ten down, and
-// to kill the group as a whole is to kill ten.
+// atStart returns the limits that hold from the beginning. Until the program is executed, its
+// process shares ten's memory and ten waits for it. So what slows the process down slows ten down,
+// and killing the whole group would kill ten.
 func (g *Groups) atStart(s *api.Service, level api.Isolation) *cgroup2.Resources {
 	r := &cgroup2.Resources{}
 	if s.MemoryLimit > 0 {

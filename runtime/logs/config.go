@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/proc"
 )
 
 // Config says where logs are kept, for how long, and what capturing may cost. Zero
@@ -55,6 +57,7 @@ func (c *Config) setDefaults() {
 	set(&c.NodeRate, 8*api.MiB)
 	set(&c.NodeBurst, 64*api.MiB)
 	set(&c.Logger, slog.New(slog.DiscardHandler))
+	set(&c.bootID, proc.BootID())
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -87,6 +90,9 @@ func (c *Config) validate() error {
 	}
 	if c.Dir == "" {
 		return &api.FieldError{Field: "Dir", Got: "", Want: "a directory"}
+	}
+	if c.bootID == "" {
+		return errors.New("read boot id: the kernel does not tell")
 	}
 	if c.MaxAge < time.Second {
 		return &api.FieldError{Field: "MaxAge", Got: fmt.Sprint(c.MaxAge), Want: "at least 1s"}

@@ -1,6 +1,7 @@
 package logs
 
 import (
+	"slices"
 	"sync"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -10,8 +11,8 @@ import (
 // recentBytes bounds the chunks kept in memory for followers.
 const recentBytes = 2 << 20
 
-// feed tells followers that there is something new, and spares those who keep up the
-// way through the store.
+// feed tells followers that there is something new. Those who keep up need not read the
+// store.
 type feed struct {
 	mu      sync.Mutex
 	next    uint64        // number of the next entry
@@ -39,7 +40,7 @@ func (f *feed) publish(chunks []chunk.Chunk, next uint64) {
 		f.size -= len(f.recent[drop].Body)
 		drop++
 	}
-	f.recent = append([]chunk.Chunk(nil), f.recent[drop:]...)
+	f.recent = slices.Clone(f.recent[drop:])
 	f.next = next
 	close(f.changed)
 	f.changed = make(chan struct{})
@@ -66,7 +67,7 @@ func (f *feed) since(after uint64) (chunks []chunk.Chunk, last uint64, changed <
 	}
 	for i := len(f.recent) - 1; i >= 0; i-- {
 		if f.recent[i].First <= after+1 {
-			return append([]chunk.Chunk(nil), f.recent[i:]...), last, f.changed, true
+			return slices.Clone(f.recent[i:]), last, f.changed, true
 		}
 	}
 	return nil, last, f.changed, false

@@ -24,7 +24,7 @@ const (
 	// age is looked at every retainIdle.
 	retainEvery = time.Second
 	retainIdle  = time.Minute
-	// roomToIndex is the disk space that storing takes besides what it leaves.
+	// roomToIndex is the disk space that storing takes for a while.
 	roomToIndex = 16 << 20
 	// retryEvery is the pause after a failed transaction.
 	retryEvery = time.Second
@@ -50,7 +50,7 @@ type read struct {
 	more   bool // the stream may hold more whole lines
 }
 
-// moved is told by the pump that a stream has grown.
+// moved hears from the pump that a stream has grown.
 func (s *Store) moved(sp *spool.Stream, n int) {
 	if n == 0 {
 		return
@@ -120,14 +120,14 @@ func (s *Store) retain(now time.Time) {
 	}
 }
 
-// diskFull is told by the pump; the indexer then makes room.
+// diskFull hears from the pump that the disk is full; the indexer then makes room.
 func (s *Store) diskFull() {
 	s.full.Store(true)
 	s.rouse()
 }
 
-// hasRoom reports whether the disk has room for the backlog: once more as large when it
-// is stored, as it is in the spool as well until then, and for SQLite's own log.
+// hasRoom reports whether the disk has room for the backlog once more, because it is in the spool
+// until it is stored, and for SQLite's own log.
 func (s *Store) hasRoom() bool {
 	return free(s.cfg.Dir) >= roomToIndex+2*s.backlog.Load()
 }
@@ -203,8 +203,8 @@ func (s *Store) store(b *batch, offsets map[string]int64) error {
 	return nil
 }
 
-// spoolOffsets returns the sources whose offset is of no use any more, and the others'
-// offsets.
+// spoolOffsets returns the sources whose offset nobody needs any more, and the offsets of the
+// others.
 func (s *Store) spoolOffsets() (gone []string, all map[string]int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -236,8 +236,8 @@ func (s *Store) fill(b *batch) {
 }
 
 // dequeue takes the next stream, nil when there is none, and says how much of it to
-// read. Streams that had been read to their end come before those with a backlog, one
-// of which begins every batch. The stream stays marked as queued until requeue, so
+// read. Streams that had been read to their end come before those with a backlog; but every
+// batch begins with one of the latter. The stream stays marked as queued until requeue, so
 // that no batch has it twice.
 func (s *Store) dequeue(begin bool) (st *stream, share int) {
 	s.mu.Lock()
@@ -263,8 +263,8 @@ func (b *batch) finish() {
 	b.chunks = append(b.chunks, c)
 }
 
-// requeue ends the reading of a batch: streams that hold more, all of them when nothing
-// was stored, are queued again.
+// requeue ends the reading of a batch. It queues the streams again that hold more; all of them when
+// nothing was stored.
 func (s *Store) requeue(reads []read, failed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -308,6 +308,7 @@ func (s *Store) readLines(b *batch, st *stream, buf []byte) {
 		r.bytes += int64(took)
 		rest = rest[took:]
 	}
+	s.noteRefusal(st, buf[:r.bytes])
 	r.offset += r.bytes
 	r.more = n == len(buf)
 	b.full = b.full || r.more

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tornGap is how far numbering jumps over a damaged partition, whose last entry nobody
-// knows any more.
+// Numbering jumps over a damaged partition by tornGap: nobody knows the number of its last
+// entry.
 const tornGap = 1 << 36
 
 // leastFree is the disk space without which a partition can't be opened for appending.
@@ -55,13 +57,6 @@ type partitions struct {
 // openPartitions finds the partitions in cfg.Dir and returns the spool offsets that the
 // newest of them holds.
 func openPartitions(cfg *Config) (*partitions, map[string]int64, error) {
-	if cfg.bootID == "" {
-		id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-		if err != nil {
-			return nil, nil, fmt.Errorf("read boot id: %w", err)
-		}
-		cfg.bootID = strings.TrimSpace(string(id))
-	}
 	p := &partitions{
 		dir: cfg.Dir, boot: cfg.bootID, next: 1,
 		maxSize: int64(cfg.MaxSize), maxAge: cfg.MaxAge, log: cfg.Logger,
@@ -133,8 +128,8 @@ func (p *partitions) resume(ctx context.Context) (map[string]int64, error) {
 	return map[string]int64{}, partition.MoveAside(pt.path)
 }
 
-// reopen opens the newest partition. One that can't be appended to, for lack of room on
-// the disk, is only read; what comes then goes to a new one, as soon as there is room.
+// reopen opens the newest partition. Where the disk has no room to append to it, it is only read;
+// new lines go to another partition as soon as there is room.
 func (p *partitions) reopen(ctx context.Context, pt *part) (offsets map[string]int64, err error) {
 	pt.db, err = partition.Open(ctx, pt.path)
 	full := partition.IsFull(err)
@@ -167,8 +162,8 @@ func (p *partitions) reopen(ctx context.Context, pt *part) (offsets map[string]i
 	return offsets, err
 }
 
-// append stores chunks that begin at p.next, and what the spool streams have been read
-// to. all are the offsets of all streams, for a new partition to begin with.
+// append stores chunks that begin at p.next, and the offsets up to which the spool streams have
+// been read. all has the offsets of all streams: a new partition begins with them.
 func (p *partitions) append(ctx context.Context, now time.Time, chunks []chunk.Chunk, offsets map[string]int64, gone []string, all map[string]int64) error {
 	if p.live != nil && (partition.Size(p.live.path) >= p.maxSize/parts || now.Sub(p.live.begun) >= p.maxAge/parts) {
 		p.seal(ctx)
@@ -210,8 +205,8 @@ func (p *partitions) seal(ctx context.Context) {
 	p.live = nil
 }
 
-// retain deletes what is too old or too much. The newest partition stays until another
-// has begun, because it holds the spool offsets, which are in all.
+// retain deletes what is too old or too much. The newest partition holds the spool offsets, so it
+// stays until another one has begun, with all.
 func (p *partitions) retain(ctx context.Context, now time.Time, all map[string]int64) error {
 	list := p.snapshot()
 	torn, total := p.torn()
@@ -260,12 +255,7 @@ func (p *partitions) dropOldest() bool {
 
 func (p *partitions) drop(pt *part) {
 	p.mu.Lock()
-	for i := range p.list {
-		if p.list[i] == pt {
-			p.list = append(p.list[:i:i], p.list[i+1:]...)
-			break
-		}
-	}
+	p.list = slices.DeleteFunc(p.list, func(one *part) bool { return one == pt })
 	pt.dropped = true
 	p.closeUnused(pt)
 	p.mu.Unlock()
@@ -276,17 +266,12 @@ func (p *partitions) drop(pt *part) {
 
 // torn returns the files of partitions that were moved aside.
 func (p *partitions) torn() (paths []string, size int64) {
-	paths, _ = filepath.Glob(filepath.Join(escapeGlob(p.dir), "*.torn"))
-	for _, path := range paths {
-		if fi, err := os.Stat(path); err == nil {
-			size += fi.Size()
-		}
+	names, _ := fs.Glob(os.DirFS(p.dir), "*.torn") // the pattern is right
+	for _, name := range names {
+		path := filepath.Join(p.dir, name)
+		paths, size = append(paths, path), size+partition.Size(path)
 	}
 	return paths, size
-}
-
-func escapeGlob(path string) string {
-	return strings.NewReplacer(`*`, `\*`, `?`, `\?`, `[`, `\[`, `\`, `\\`).Replace(path)
 }
 
 func (p *partitions) removeTorn(paths []string) {
@@ -300,7 +285,7 @@ func (p *partitions) removeTorn(paths []string) {
 func (p *partitions) snapshot() []*part {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return append([]*part(nil), p.list...)
+	return slices.Clone(p.list)
 }
 
 // acquire returns all partitions, oldest first, ready to be searched until release.
@@ -313,7 +298,7 @@ func (p *partitions) acquire() []*part {
 		}
 		pt.users++
 	}
-	return append([]*part(nil), p.list...)
+	return slices.Clone(p.list)
 }
 
 func (p *partitions) release(list []*part) {

@@ -20,8 +20,8 @@ const (
 	// maxResult bounds the bytes of one answer, whatever the limit: tenants choose how
 	// long their lines are.
 	maxResult = 16 << 20
-	// A follower reads so many entries from the store at once, or so many bytes and a chunk: it
-	// holds them while its client is slow.
+	// A follower reads at most followBatch entries from the store at once, or followBytes and a chunk:
+	// it holds them while its client is slow.
 	followBatch = 1000
 	followBytes = 1 << 20
 )
@@ -147,7 +147,7 @@ func (s *Store) follow(ctx context.Context, q api.LogQuery, yield func(api.LogEn
 	if f.After == 0 {
 		f.After = s.feed.last()
 		if q.Limit > 0 {
-			// Where they begin is all that is kept of them: they are read again, in parts.
+			// Only the number of the first one is kept: they are read again, in parts.
 			list, err := s.Query(ctx, q)
 			if err != nil {
 				return err

@@ -86,8 +86,8 @@ func (s *Store) makePipes(ref api.Ref) (files [2]*os.File, err error) {
 	return files, nil
 }
 
-// Attach goes on capturing an instance that an earlier ten started. What one that has
-// ended since had left in its pipes was captured when the store was opened.
+// Attach goes on capturing an instance that an earlier ten started. If it has ended since, Open has
+// captured what it had left in its pipes.
 func (s *Store) Attach(ref api.Ref) error {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
@@ -101,9 +101,9 @@ func (s *Store) Attach(ref api.Ref) error {
 	return nil
 }
 
-// Close ends the capture of a run that has ended: what its pipes hold is safely in the
-// spool, and soon in the store, when it returns; on a full disk it stays in the pipes
-// until there is room. Closing what is not open is no error.
+// Close ends the capture of a run that has ended. When it returns, what the pipes held is in the
+// spool, and soon in the store; on a full disk it stays in the pipes until there is room. Closing
+// what is not open is no error.
 func (s *Store) Close(ref api.Ref) error {
 	s.runMu.Lock()
 	defer s.runMu.Unlock()
@@ -142,8 +142,8 @@ func (s *Store) HeldBack(ref api.Ref) bool {
 	return false
 }
 
-// begin captures ref's pipes from now on, those that are not captured already. One that
-// is missing is one that the program had closed before the store was opened.
+// begin captures those of ref's pipes that are not captured yet. A pipe is missing if the program
+// had closed it before the store was opened.
 func (s *Store) begin(ref api.Ref) error {
 	r := s.runs[ref]
 	if r == nil {
@@ -176,7 +176,7 @@ func (s *Store) activate(src source.Source) (*stream, error) {
 	s.mu.Lock()
 	st := s.streams[src]
 	if st != nil {
-		st.active = true
+		st.active, st.refusal = true, ""
 	}
 	s.mu.Unlock()
 	if st != nil {
@@ -185,8 +185,8 @@ func (s *Store) activate(src source.Source) (*stream, error) {
 	return s.openStream(src, nil, true)
 }
 
-// endRun drains and removes ref's pipes, also those of a run that is not attached. What
-// can't be drained is tried again, by endLate.
+// endRun drains and removes ref's pipes, also those of a run that is not attached. endLate tries
+// again what can't be drained.
 func (s *Store) endRun(ref api.Ref) error {
 	if s.runs[ref] == nil && s.hasPipe(ref) {
 		if err := s.begin(ref); err != nil {
@@ -271,8 +271,7 @@ func (s *Store) hasPipe(ref api.Ref) bool {
 	return false
 }
 
-// finish ends the capture of ref. After an error, what has not been drained is captured as
-// before.
+// finish ends the capture of ref. After an error, a pipe that could not be drained is still captured.
 func (s *Store) finish(ref api.Ref) error {
 	r := s.runs[ref]
 	if r == nil {
@@ -314,8 +313,8 @@ func (s *Store) retire(st *stream) {
 	s.idle[st.name] = struct{}{}
 }
 
-// takePipes drains the pipes of programs that have ended while no ten ran and takes over
-// the keeping of the others'. Until all of that is done a former ten's keeper has them.
+// takePipes drains the pipes of programs that have ended while no ten ran, and has this ten's keeper
+// hold the others. Until that is done the former ten's keeper holds all of them.
 func (s *Store) takePipes() error {
 	entries, err := os.ReadDir(s.cfg.IODir)
 	if err != nil {

@@ -67,11 +67,12 @@ type stream struct {
 	name string
 
 	// Under Store.mu:
-	active bool      // a run writes to it
-	queued bool      // in the queue or in the batch being stored
-	again  bool      // has grown since the batch took it
-	since  time.Time // queued since
-	budget *capture.Budget
+	active  bool      // a run writes to it
+	queued  bool      // in the queue or in the batch being stored
+	again   bool      // has grown since the batch took it
+	since   time.Time // queued since
+	budget  *capture.Budget
+	refusal string // see Store.Refusal
 }
 
 // Open opens the store in cfg.Dir and indexes what an earlier ten left in the spool.

@@ -1,6 +1,7 @@
 // Package metadata keeps tenants from the addresses at which a cloud tells a machine about
-// itself: what was written for its first start is there, secrets included, for whoever asks.
+// itself. What was written for the machine's first start is there for whoever asks, secrets
+// included.
 //
-// The kernel's routing rules do it, for the users that instances have: they are none of a
-// firewall's, so that neither overwrites the other.
+// It makes routing rules for the users that instances have. A firewall has rules of its own, so
+// neither overwrites the other.
 package metadata

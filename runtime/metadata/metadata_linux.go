@@ -34,8 +34,8 @@ const (
 	priority = 1690
 )
 
-// rules are what closes the addresses for the users, one rule an address: a connection is
-// refused with EACCES.
+// rules returns the rules that close the addresses for the users, one for each address. The kernel
+// then refuses a connection with EACCES.
 func rules(users Users, addresses []netip.Addr) (out []*netlink.Rule) {
 	for _, a := range addresses {
 		r := netlink.NewRule()
@@ -63,7 +63,7 @@ func Open(users Users, addresses []netip.Addr) error {
 	return each(users, addresses, netlink.RuleDel, fs.ErrNotExist)
 }
 
-// each calls do with every rule; done is the error when that has been done already. A machine
+// each calls do with every rule. done is do's error for a rule that needs nothing more. A machine
 // without IPv6 needs no rule for it.
 func each(users Users, addresses []netip.Addr, do func(*netlink.Rule) error, done error) error {
 	for _, r := range rules(users, addresses) {
@@ -76,7 +76,7 @@ func each(users Users, addresses []netip.Addr, do func(*netlink.Rule) error, don
 	return nil
 }
 
-// Closed reports whether the addresses are closed for the users, as far as they are of IPv4.
+// Closed reports whether the IPv4 addresses are closed for the users.
 func Closed(users Users, addresses []netip.Addr) (bool, error) {
 	all, err := netlink.RuleList(netlink.FAMILY_V4)
 	if err != nil {

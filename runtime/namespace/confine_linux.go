@@ -20,9 +20,8 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/driver/rootfs"
 )
 
-// forbidden are system calls that no service needs and by which kernels were taken over:
-// they answer EPERM. Those that a program probes for answer ENOSYS, so that it does
-// without.
+// forbidden are system calls that no service needs and by which kernels have been taken over. They
+// answer EPERM. Those that programs probe for answer ENOSYS, so that the program does without.
 var forbidden = []seccomp.SyscallGroup{
 	{Action: seccomp.ActionErrno | seccomp.Action(unix.EPERM), Names: []string{
 		"acct", "add_key", "bpf", "delete_module", "finit_module", "fsconfig", "fsmount", "fsopen", "fspick", "init_module",
@@ -66,9 +65,9 @@ const (
 	fs32SetFlags   = 0x40046602 // FS_IOC32_SETFLAGS
 )
 
-// first is the part of the filter that the library can't make. It would let calls of other
-// architectures pass, by which 32-bit programs would get round the rest; and it compares all
-// 64 bits of an argument, of which ioctl looks at 32. Those ioctls would let a program take
+// first is the part of the filter that the library can't make. The library lets calls of other
+// architectures pass, by which 32-bit programs would get round the rest. And it compares all
+// 64 bits of an argument, while ioctl looks at 32. The forbidden ioctls would let a program take
 // its files out of the quota of its data directory.
 func first() []bpf.Instruction {
 	const number, arch, secondArgument = 0, 4, 24 // offsets in struct seccomp_data, little-endian
@@ -88,8 +87,8 @@ func first() []bpf.Instruction {
 	return append(out, bpf.Jump{Skip: 1}, bpf.RetConstant{Val: uint32(seccomp.ActionErrno) | uint32(unix.EPERM)})
 }
 
-// keepCoreLimit has a program believe that it set its limit on core dumps: those that can't
-// take no for an answer want none, which is what they have.
+// keepCoreLimit answers a program that sets its limit on core dumps as if it had done so. Programs
+// that would fail otherwise want no core dumps, and there are none.
 func keepCoreLimit() []bpf.Instruction {
 	const number, firstArgument, secondArgument, thirdArgument = 0, 16, 24, 32
 	return []bpf.Instruction{
@@ -132,8 +131,8 @@ func lastCapability() uintptr {
 	return unix.CAP_LAST_CAP
 }
 
-// confine takes from a program what it must not be able to do. The filter comes last: it
-// forbids some of what comes before.
+// confine returns the steps that take powers from a program. The filter comes last: it forbids some of
+// the calls before it.
 func (d *Driver) confine(spec driver.Spec, root *rootfs.Tree) []launch.Step {
 	steps := []launch.Step{noNewPrivileges()}
 	for c := uintptr(0); c <= d.lastCapability; c++ {

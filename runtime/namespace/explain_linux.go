@@ -42,12 +42,22 @@ func explain(err error, step *launch.StepError, user bool, sysctl func(string) s
 // unseen explains why a program that is on the node can't be executed.
 func unseen(err error, spec driver.Spec) error {
 	step, ok := errors.AsType[*launch.StepError](err)
+	if ok && spec.InApp(spec.Path) && spec.Root == "" && step.What == "execute "+spec.Path {
+		if why := rootfs.Executable(spec); why != nil {
+			return fmt.Errorf("start %s: %w", spec.Ref, why)
+		}
+	}
 	if !ok || step.Err != syscall.ENOENT || spec.Root != "" { //nolint:errorlint // where more is known, more is said
 		return err
 	}
 	for _, name := range []string{spec.Path, spec.Dir} {
-		if _, statErr := os.Stat(name); statErr != nil {
+		if _, statErr := os.Stat(spec.OnNode(name)); statErr != nil {
 			return err
+		}
+	}
+	for _, name := range []string{spec.Dir, spec.Path, launch.InterpreterOf(spec.Path)} {
+		if missing := rootfs.Unseen(spec, name); missing != "" {
+			return fmt.Errorf("%w: %s", err, driver.MountAdvice(missing))
 		}
 	}
 	return fmt.Errorf("%w: it runs in a root directory of its own, and something that it needs is not there: name it in mounts", err)
@@ -61,7 +71,7 @@ func unsupported(err error, lack string) error {
 	return fmt.Errorf(`%w%s (%w; isolation = "process" runs the service without namespaces)`, err, lack, driver.ErrUnsupported)
 }
 
-// lacking says in words what a failed step tells about the machine; "" when it tells nothing.
+// lacking says what the machine lacks, as far as a failed step tells; "" when it does not.
 func lacking(step *launch.StepError, user bool, sysctl func(string) string) string {
 	switch {
 	case errors.Is(step, syscall.ENOSPC) || user && sysctl("user/max_user_namespaces") == "0":

@@ -39,7 +39,7 @@ const (
 	pathFD  = 4
 )
 
-// landlock lets a program write below what is its own, and to its output, and nowhere else.
+// landlock lets a program write only in its own directories and to its output.
 func (d *Driver) landlock(spec driver.Spec, root *rootfs.Tree) []launch.Step {
 	if d.landlockVersion < leastLandlock {
 		return nil
@@ -68,7 +68,7 @@ func (d *Driver) landlock(spec driver.Spec, root *rootfs.Tree) []launch.Step {
 	below(writing, append([]string{"/dev", "/proc"}, directories...)...)
 	below(unix.LANDLOCK_ACCESS_FS_WRITE_FILE, files...) // the rest is for directories
 	for fd, f := range []*os.File{1: spec.Stdout, 2: spec.Stderr} {
-		if isPipe(f) && !anonymous(f) { // or the program could not open /dev/stdout
+		if isPipe(f) && !anonymous(f) || f != nil && spec.Terminal { // or the program could not open /dev/stdout
 			steps = append(steps, allow("allow to open output", unix.LANDLOCK_ACCESS_FS_WRITE_FILE, int32(fd)))
 		}
 	}

@@ -21,7 +21,8 @@ import (
 // Driver implements driver.Driver; Close frees the little that it holds.
 type Driver struct {
 	*group.Runner
-	init *launch.Init
+	init  *launch.Init
+	views rootfs.Refresher
 	// err is why nothing can be started; Probe and Start report it.
 	err  error
 	user bool // whether a user namespace is needed
@@ -53,6 +54,7 @@ func New() (*Driver, error) {
 
 // Close frees what the driver holds; programs keep running.
 func (d *Driver) Close() error {
+	d.views.Close()
 	if d.init == nil {
 		return nil
 	}
@@ -61,6 +63,14 @@ func (d *Driver) Close() error {
 
 // OwnUsers reports whether programs can be given users of their own: only root can.
 func (d *Driver) OwnUsers() bool { return !d.user }
+
+// Unseen implements driver.Confiner.
+func (*Driver) Unseen(spec driver.Spec, path string) string { return rootfs.Unseen(spec, path) }
+
+// Refresh implements driver.Refresher.
+func (d *Driver) Refresh(ctx context.Context, h driver.Handle, report func(error)) {
+	d.views.Refresh(ctx, h, report)
+}
 
 // Start implements driver.Driver.
 func (d *Driver) Start(ctx context.Context, spec driver.Spec) (driver.Process, error) {

@@ -89,16 +89,16 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 	return nil
 }
 
-// startable returns what the kernel says to a program that can't be started, which runsc would
-// tell less plainly.
+// startable returns the error that the kernel would return for a program that can't be started. That
+// of runsc is less plain.
 func startable(spec driver.Spec) error {
 	if spec.Root != "" {
 		return nil
 	}
-	if err := launch.Executable(spec.Path); err != nil {
+	if err := rootfs.Executable(spec); err != nil {
 		return err
 	}
-	if info, err := os.Stat(spec.Dir); err != nil {
+	if info, err := os.Stat(spec.OnNode(spec.Dir)); err != nil {
 		return fmt.Errorf("enter working directory %s: %w", spec.Dir, errors.Unwrap(err))
 	} else if !info.IsDir() {
 		return fmt.Errorf("enter working directory %s: %w", spec.Dir, syscall.ENOTDIR)
@@ -116,9 +116,9 @@ func becomeRoot() []launch.Step {
 	}
 }
 
-// config is the bundle's config.json. The root directory is prepared by the plan of
-// package rootfs; only what is writable must be mounted once more, since to gVisor the rest is
-// read-only and nobody else's to change, which is what makes it fast.
+// config is the bundle's config.json. Package rootfs plans the root directory. What is writable must be
+// mounted once more: gVisor takes everything else for read-only, and nobody else's to change, which
+// makes it fast.
 func (d *Driver) config(spec driver.Spec, writable []string) *specs.Spec {
 	c := &specs.Spec{
 		Version:  specs.Version,
@@ -128,7 +128,7 @@ func (d *Driver) config(spec driver.Spec, writable []string) *specs.Spec {
 			User: specs.User{UID: uint32(spec.UID), GID: uint32(spec.GID)}, // 0 is ten's, also where that is not root
 			Args: append([]string{spec.Path}, spec.Args...),
 			Env:  append(append([]string{}, spec.Env...), driver.EnvStart+"="+spec.Start),
-			Cwd:  spec.Dir, NoNewPrivileges: true, Capabilities: &specs.LinuxCapabilities{},
+			Cwd:  spec.Dir, Terminal: spec.Terminal, NoNewPrivileges: true, Capabilities: &specs.LinuxCapabilities{},
 		},
 		Hooks: &specs.Hooks{Poststart: []specs.Hook{{Path: shell, Args: []string{shell, "-c", "echo " + executed + " >>" + newsFile}}}},
 		Linux: &specs.Linux{},

@@ -42,7 +42,7 @@ func Find() (string, error) {
 }
 
 // Install builds runsc with the machine's Go and puts it in its place, all of it or nothing.
-// say is told what is being built. It does nothing where the same version is there.
+// It calls say with each package that it builds. It does nothing where the same version is there.
 func Install(ctx context.Context, say func(string)) error {
 	if info, err := buildinfo.ReadFile(Installed); err == nil && info.Path == program && info.Main.Version == version {
 		return nil

@@ -13,12 +13,12 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/group"
 	"github.com/tenement-fleet/tenement/runtime/driver/launch"
+	"github.com/tenement-fleet/tenement/runtime/driver/rootfs"
 )
 
 // Driver implements driver.Driver; Close frees the little that it holds.
@@ -88,11 +88,7 @@ func (d *Driver) Probe(ctx context.Context) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	if err != nil {
-		return fmt.Errorf("name this boot: %w", err)
-	}
-	found := fmt.Sprintf("%s %d %s %s", path, info.Size(), info.ModTime().UTC(), boot)
+	found := fmt.Sprintf("%s %d %s %s\n", path, info.Size(), info.ModTime().UTC(), proc.BootID())
 	if d.tried == found {
 		return d.outcome
 	}
@@ -132,6 +128,9 @@ func (d *Driver) try(ctx context.Context) error {
 	return nil
 }
 
+// Unseen implements driver.Confiner.
+func (*Driver) Unseen(spec driver.Spec, path string) string { return rootfs.Unseen(spec, path) }
+
 // Start implements driver.Driver.
 func (d *Driver) Start(ctx context.Context, spec driver.Spec) (driver.Process, error) {
 	p, err := d.Runner.Start(ctx, spec)
@@ -149,11 +148,9 @@ func (d *Driver) Start(ctx context.Context, spec driver.Spec) (driver.Process, e
 
 // awaitProgram returns once runsc has told that it executed the program, or why it did not.
 func awaitProgram(ctx context.Context, p driver.Process) error {
-	const pause = 100 * time.Millisecond // for a node that has no inotify to give
+	const pause = 2 * time.Millisecond // a start takes some 150
 	var told []byte
 	path := fmt.Sprintf("/proc/%d/root%s", p.Handle().PID, newsFile)
-	changed, stop := watch(path)
-	defer stop()
 	// What the file holds can be read even when the process, and the file's last name with
 	// it, is gone.
 	f, err := os.Open(path)
@@ -178,36 +175,8 @@ func awaitProgram(ctx context.Context, p driver.Process) error {
 			return fmt.Errorf("wait for the program: %w", context.Cause(ctx))
 		case <-p.Done():
 			ended = true // and look once more
-		case <-changed:
 		case <-time.After(pause):
 		}
-	}
-}
-
-// watch tells of changes of a file until stop is called. Where it can't, it never does.
-func watch(path string) (changed <-chan struct{}, stop func()) {
-	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
-	if err != nil {
-		return nil, func() {}
-	}
-	events := os.NewFile(uintptr(fd), "inotify") // non-blocking, so the runtime polls it
-	_, _ = unix.InotifyAddWatch(fd, path, unix.IN_MODIFY)
-	news, done := make(chan struct{}, 1), make(chan struct{})
-	go func() {
-		defer close(done)
-		for b := make([]byte, 4096); ; {
-			if _, err := events.Read(b); err != nil {
-				return
-			}
-			select {
-			case news <- struct{}{}:
-			default:
-			}
-		}
-	}()
-	return news, func() {
-		_ = events.Close()
-		<-done
 	}
 }
 
@@ -233,4 +202,10 @@ func sentry(init int) int {
 		}
 	}
 	return 0
+}
+
+// Freeze implements driver.Freezer, and refuses. gVisor steers its processes by signals and ptrace, which
+// SIGSTOP and SIGCONT may disturb.
+func (d *Driver) Freeze(context.Context, driver.Handle) (func() error, error) {
+	return nil, fmt.Errorf("freeze a sandbox without a cgroup: %w; 'ten doctor' says how to get cgroups", errors.ErrUnsupported)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// TakeAside has an instance's data directory and another that lies beside it, and is of the same
-// instance, change places. Nothing of the instance may run.
+// TakeAside swaps an instance's data directory with another one of the same instance that lies
+// beside it. Nothing of the instance may run.
 func (s *Store) TakeAside(ctx context.Context, ref api.Ref, name string) error {
 	of, suffix, ok := refOf(name)
 	if !ok || of != ref || suffix != aside || path.Clean(name) != name {
@@ -28,7 +28,7 @@ func (s *Store) TakeAside(ctx context.Context, ref api.Ref, name string) error {
 	return nil
 }
 
-// Has returns an error unless there is a data directory of an instance.
+// Has returns an error unless the instance has a data directory.
 func (s *Store) Has(ref api.Ref) error {
 	d, err := s.look(Name(ref))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -41,7 +41,7 @@ func (s *Store) Has(ref api.Ref) error {
 	return nil
 }
 
-// Of returns, as leftovers to be removed, all that there may be of an instance.
+// Of lists all that there may be of an instance, as leftovers to be removed.
 func (s *Store) Of(ref api.Ref) (all []api.Leftover) {
 	add := func(names ...string) {
 		for _, name := range names {

@@ -17,14 +17,21 @@ import (
 )
 
 const (
-	// mostLookedAt is how many files and directories are looked at for one with content. More
-	// of them count as data, and so does what is in more than mostWatched directories.
+	// A directory with more than mostLookedAt files and directories, or more than mostWatched
+	// directories, counts as data without a further look.
 	mostLookedAt = 1000
 	mostWatched  = 64
-	// noticeShare is the part of one processor, 1/n, that looking again may take, noticePause
-	// how late it may make the next look at most.
+	// Looking again may take 1/noticeShare of a processor. That delays the next look by
+	// noticePause at most.
 	noticeShare = 20
 	noticePause = time.Second
+)
+
+// MigratedFile is the agent's note in a data directory, of at most MigratedSize bytes. It names the
+// revision that has migrated the data, and does not count as data.
+const (
+	MigratedFile = ".ten-migrated"
+	MigratedSize = 256
 )
 
 // isCacheName reports whether a directory of that name holds what a program can make again.
@@ -32,7 +39,7 @@ func isCacheName(name string) bool {
 	return name == ".cache" || name == "__pycache__" || name == "lost+found"
 }
 
-// cacheTag begins the file CACHEDIR.TAG, which says the same of any directory
+// cacheTag begins the file CACHEDIR.TAG, which marks any directory as a cache
 // (https://bford.info/cachedir).
 const cacheTag = "Signature: 8a477f597d28d172789f06886806bc55"
 
@@ -53,8 +60,8 @@ func isCache(e tree.Entry) bool {
 var errData = errors.New("there is something to keep")
 
 // holdsData reports whether there is anything to keep in a directory: a file with content, or a
-// link, outside of caches. What can't be known counts as that. Enter is called for each directory
-// before its files are looked at.
+// link, outside of caches. What can't be read counts as something to keep. enter is called for
+// each directory before its files are looked at.
 func holdsData(root *os.Root, enter func(tree.Entry) error) bool {
 	seen := 0
 	return tree.Walk(root, ".", func(e tree.Entry, err error) error {
@@ -70,6 +77,7 @@ func holdsData(root *os.Root, enter func(tree.Entry) error) bool {
 			return fs.SkipDir
 		case e.IsDir():
 			return enter(e)
+		case e.Path == MigratedFile && e.Size() <= MigratedSize:
 		case e.Size() > 0 && e.Mode()&(fs.ModeSocket|fs.ModeNamedPipe) == 0:
 			return errData
 		}
@@ -77,8 +85,8 @@ func holdsData(root *os.Root, enter func(tree.Entry) error) bool {
 	}) != nil
 }
 
-// NoData reports whether it is known that an instance, which is at rest, has stored nothing. A
-// directory whose image is not mounted is not looked at.
+// NoData reports whether an instance at rest is known to have stored nothing. It does not look
+// into a directory whose image is not mounted.
 func (s *Store) NoData(ref api.Ref) bool {
 	root, err := s.openMounted(Name(ref))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -103,7 +111,7 @@ func (s *Store) openMounted(name string) (*os.Root, error) {
 	return s.root.OpenRoot(name)
 }
 
-// watcher notices the first thing that instances store which have nothing yet.
+// watcher notices when an instance without data stores something.
 type watcher struct {
 	store *Store
 
@@ -124,8 +132,8 @@ type watched struct {
 	over        bool
 }
 
-// WatchData reports whether it is known that an instance has stored nothing. Stored is called
-// once it has, unless UnwatchData comes first.
+// WatchData reports whether an instance is known to have stored nothing. If so, stored is called
+// once it has stored something, unless UnwatchData comes first.
 func (s *Store) WatchData(ref api.Ref, stored func()) (nothing bool) {
 	w := &s.watcher
 	w.unwatch(ref)
@@ -156,7 +164,7 @@ func (w *watcher) unwatch(ref api.Ref) {
 	}
 }
 
-// begin reports whether anything can be watched.
+// begin reports whether directories can be watched.
 func (w *watcher) begin(one *watched) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -191,7 +199,7 @@ func (w *watcher) end(one *watched) {
 	}
 }
 
-// look reports whether there is something by now, and watches what is new. one.mu is held.
+// look reports whether there are data by now, and watches new directories. one.mu is held.
 func (w *watcher) look(one *watched) (data bool) {
 	root, err := w.store.openMounted(Name(one.ref))
 	if err != nil {
@@ -244,7 +252,7 @@ func (w *watcher) run(events io.Reader) {
 	}
 }
 
-// changed returns what events are about: everything when some were lost.
+// changed returns the instances that the events are about: all of them when events were lost.
 func (w *watcher) changed(events []byte) map[*watched]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

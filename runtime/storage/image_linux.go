@@ -21,8 +21,8 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// The attributes by which a directory knows its image, and the file system in that what it
-// is to hold. Only root can set and see them.
+// A directory names its image in the first attribute; the file system in the image has its quota
+// in the second. Only root can set and see them.
 const (
 	imageAttribute = "trusted.tenement.image"
 	quotaAttribute = "trusted.tenement.quota"
@@ -31,9 +31,9 @@ const (
 const (
 	imageSuffix = ".img"
 	imageBlock  = 4 << 10
-	// journal is the smallest there is, and leastImage the smallest that takes one.
+	// journal is the smallest that ext4 has, leastImage the smallest image with room for one.
 	journal, leastImage = 4 << 20, 8 << 20
-	// slack is what an image may hold more than its quota.
+	// slack is how much more than its quota an image may hold.
 	slack    = 512 << 10
 	resizeTo = 0x40086610 // EXT4_IOC_RESIZE_FS
 )
@@ -68,8 +68,8 @@ func mkfs() (string, error) {
 	return exec.LookPath("/sbin/mkfs.ext4") // not in everybody's PATH
 }
 
-// examine finds out whether a directory has an image: the kernel tells of one that is
-// mounted, the directory of one that is not.
+// examine finds out whether a directory has an image. The kernel names a mounted one, the
+// directory itself one that is not mounted.
 func (s *Store) examine(d *directory) error {
 	parent, err := s.root.Stat(path.Dir(d.name))
 	if err != nil {
@@ -114,7 +114,7 @@ func (d *directory) usage() (room, used api.Size, err error) {
 	return used + api.Size(st.Bavail)*api.Size(st.Bsize), used, nil
 }
 
-// quota returns what a mounted image was made to hold; 0 before it was.
+// quota returns the quota of a mounted image; 0 while the image is new.
 func (d *directory) quota() (api.Size, error) {
 	text, err := d.attribute(quotaAttribute)
 	if err != nil || text == "" {
@@ -124,7 +124,7 @@ func (d *directory) quota() (api.Size, error) {
 	return api.Size(n), err
 }
 
-// moveIn gives a directory an image, and what is in it with it.
+// moveIn gives a directory an image, and moves into it what the directory holds.
 func (s *Store) moveIn(ctx context.Context, d *directory, quota api.Size) error {
 	if _, err := d.ReadDir(1); err == nil {
 		used, err := s.walk(ctx, d.name)
@@ -161,8 +161,8 @@ func (s *Store) newImage(ctx context.Context, d *directory, quota api.Size) erro
 	return nil
 }
 
-// makeImage makes a file system that holds quota, to within slack, and takes no more room on
-// disk than what is in it.
+// makeImage makes a file system that holds quota, to within slack. On disk it takes no more room
+// than what is in it.
 func (s *Store) makeImage(ctx context.Context, quota api.Size) (name string, err error) {
 	name = strings.ToLower(rand.Text()) + imageSuffix
 	defer func() {
@@ -211,7 +211,7 @@ func format(ctx context.Context, file string, size api.Size) error {
 	return nil
 }
 
-// roomIn reads from its superblock what a new ext4 will hold when it is mounted.
+// roomIn returns how much a new ext4 will hold when it is mounted. Its superblock tells.
 func roomIn(file string) (api.Size, error) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -255,14 +255,14 @@ func (s *Store) mount(d *directory) error {
 	return nil
 }
 
-// unmount takes a directory's image off it. In anger, programs that are still in it don't
-// keep it there.
-func (s *Store) unmount(name string, d *directory, anger bool) error {
+// unmount unmounts a directory's image. With force, programs that still use the image don't
+// prevent that.
+func (s *Store) unmount(name string, d *directory, force bool) error {
 	if !d.mounted {
 		return nil
 	}
 	flags := unix.UMOUNT_NOFOLLOW
-	if anger {
+	if force {
 		flags |= unix.MNT_DETACH
 	}
 	if err := unix.Unmount(filepath.Join(s.cfg.DataDir, name), flags); err != nil {
@@ -271,7 +271,7 @@ func (s *Store) unmount(name string, d *directory, anger bool) error {
 	return nil
 }
 
-// resize gives a directory with an image, mounted from here on, another quota.
+// resize mounts a directory's image and gives it another quota.
 func (s *Store) resize(ctx context.Context, d *directory, quota api.Size, atRest bool) error {
 	if err := s.mount(d); err != nil {
 		return err
@@ -321,7 +321,7 @@ func (s *Store) grow(d *directory, quota api.Size) error {
 	if err != nil {
 		return fail(err)
 	}
-	// What the file system keeps of what it is given is known afterwards.
+	// Only afterwards is it known how much of its size the file system keeps to itself.
 	for size := fi.Size(); ; {
 		room, _, err := d.usage()
 		if err != nil {
@@ -352,7 +352,7 @@ func (s *Store) grow(d *directory, quota api.Size) error {
 	return nil
 }
 
-// Unmount takes off every image that nothing uses, for a ten that leaves nothing behind.
+// Unmount unmounts every image that nothing uses, for a ten that leaves nothing behind.
 func (s *Store) Unmount() error {
 	names, err := s.directories()
 	if err != nil {

@@ -16,14 +16,14 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/tree"
 )
 
-// Claim tells of an instance why what it stores here belongs to nobody; the reason is empty
-// when it belongs to somebody. What is busy is none of it, whatever it looks like.
+// Claim says why what an instance has stored here belongs to nobody; the reason is empty when it
+// belongs to somebody. Nothing of a busy instance is a leftover, whatever it looks like.
 type Claim func(ref api.Ref) (reason string, busy bool)
 
 // aside is the suffix of data that were an instance's until it got others.
 const aside = "outdated"
 
-// beside tells what directories beside an instance's own are.
+// beside explains the directories beside an instance's own, by their suffix.
 var beside = map[string]string{
 	"incoming": "data that were never wholly fetched",
 	aside:      "data from before it went on with others",
@@ -45,7 +45,7 @@ func (s *Store) Leftovers(ctx context.Context, claim Claim) ([]api.Leftover, err
 	return found, nil
 }
 
-// RemoveLeftovers removes, of what it is given, what still is a leftover, and returns that.
+// RemoveLeftovers removes those of the given leftovers that still are leftovers, and returns them.
 func (s *Store) RemoveLeftovers(ctx context.Context, claim Claim, given []api.Leftover) (removed []api.Leftover, err error) {
 	s.moves.Lock()
 	found, err := s.leftovers(ctx, claim)
@@ -121,8 +121,8 @@ func (s *Store) leftovers(ctx context.Context, claim Claim) (found []api.Leftove
 	return append(found, s.orphans(claim)...), err
 }
 
-// directories lists what may be data directories, or fails: what is left out would pass for
-// nobody's.
+// directories lists all that may be data directories. It fails rather than leaves one out: the
+// image of that one would pass for nobody's.
 func (s *Store) directories() (names []string, err error) {
 	services, err := fs.ReadDir(s.root.FS(), ".")
 	for _, service := range services {
@@ -143,7 +143,8 @@ func (s *Store) directories() (names []string, err error) {
 	return names, err
 }
 
-// refOf returns the instance that a directory is of, or beside that of.
+// refOf returns the instance to which a directory belongs, and the suffix of a directory that lies
+// beside the instance's own.
 func refOf(name string) (ref api.Ref, suffix string, ok bool) {
 	service, id := path.Split(name)
 	id, suffix, copied := strings.Cut(id, ".")
@@ -174,8 +175,8 @@ func (s *Store) relative(file string) string {
 	return name
 }
 
-// onDisk adds what a leftover takes, and when anything in it was changed last; of a directory
-// with an image, that of the image.
+// onDisk adds how much room a leftover takes, and when anything in it was changed last. For a
+// directory with an image it looks at the image.
 func (s *Store) onDisk(ctx context.Context, l *api.Leftover) error {
 	add := func(fi fs.FileInfo) {
 		l.Size += api.Size(fi.Sys().(*syscall.Stat_t).Blocks) * 512

@@ -12,9 +12,9 @@ import (
 
 const loopControl = "/dev/loop-control"
 
-// attach returns the loop device of an image, which goes when it is neither mounted nor open.
-// An image never has two: a mount of it that this process does not see, because it is in
-// another mount namespace, would be of the same file system.
+// attach returns the loop device of an image. The device goes when it is neither mounted nor open.
+// An image never has two devices: it may be mounted in another mount namespace, which this process
+// does not see, and two mounts of the same blocks would destroy the file system.
 func attach(image string) (*os.File, error) {
 	devices, err := filepath.Glob("/sys/block/loop*")
 	if err != nil {

@@ -75,7 +75,7 @@ func quotactl[T any](f *os.File, command, id uint32, arg *T) error {
 	return nil
 }
 
-// account returns what is counted for a project. xfs has no record of one that never was.
+// account returns what is counted for a project. xfs has no record of a project that never existed.
 func (d *directory) account(project uint32) (a account, err error) {
 	if err = quotactl(d.File, getQuota, project, &a); errors.Is(err, unix.ENOENT) {
 		err = nil
@@ -92,7 +92,7 @@ func (d *directory) setLimit(project uint32, quota api.Size) error {
 	return quotactl(d.File, setQuota, project, &a)
 }
 
-// projects gives directories their project ids. Which are taken, the file system knows: a
+// projects gives directories their project ids. The file system knows which ids are taken: a
 // directory that has one counts as a file of it.
 type projects struct {
 	works bool
@@ -145,7 +145,7 @@ func (p *projects) of(d *directory) (uint32, error) {
 	return a.project, err
 }
 
-// free takes the bound off a directory. It is still counted.
+// free takes the limit off a directory, whose files are still counted.
 func (p *projects) free(d *directory) error {
 	id, err := p.of(d)
 	if err != nil || id == 0 {
@@ -192,8 +192,8 @@ func setProject(f *os.File, id, flags uint32) error {
 	return ioctl(f, setAttributes, &a)
 }
 
-// bound gives a directory its quota as a project. The limit is set last: one that is there
-// says that everything below the directory is counted.
+// bound gives a directory its quota as a project. The limit is set last: where there is one,
+// everything below the directory is counted.
 func (s *Store) bound(ctx context.Context, d *directory, quota api.Size) error {
 	id, err := s.projects.of(d)
 	if err == nil && id == 0 {

@@ -17,8 +17,8 @@ import (
 // newSuffix is that of a directory that is about to take another's place. No id has a dot.
 const newSuffix = ".new"
 
-// replace has fill fill an empty directory of that quota, and puts it in the place of name,
-// whole or not at all. The name is locked.
+// replace puts a new directory with that quota, which fill fills, in the place of name: whole or
+// not at all. The name is locked.
 func (s *Store) replace(ctx context.Context, name string, quota api.Size, fill func(*os.Root) error) (err error) {
 	next := name + newSuffix
 	if err := s.remove(next); err != nil { // what a ten that was killed has left
@@ -38,7 +38,7 @@ func (s *Store) replace(ctx context.Context, name string, quota api.Size, fill f
 	return s.exchange(next, name)
 }
 
-// exchange has two directories beside each other change places, with their images.
+// exchange swaps two directories beside each other, with their images.
 func (s *Store) exchange(next, name string) error {
 	parent, err := s.root.Open(path.Dir(name))
 	if err != nil {

@@ -87,7 +87,7 @@ func (s *Store) CreateSnapshot(ctx context.Context, ref api.Ref, name string, at
 	return made, nil
 }
 
-// snapshot makes a snapshot under another name first: what has its own is whole.
+// snapshot makes a snapshot under another name first: one that has its own name is complete.
 func (s *Store) snapshot(ctx context.Context, ref api.Ref, made *api.DataSnapshot) (err error) {
 	dir := filepath.Join(s.snapshotDir(ref), made.Name)
 	if _, err := os.Lstat(dir); err == nil {
@@ -119,14 +119,23 @@ func (s *Store) snapshot(ctx context.Context, ref api.Ref, made *api.DataSnapsho
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(filepath.Join(next, describedIn), append(b, '\n'), 0o600); err != nil {
+	if err := durable.WriteFile(filepath.Join(next, describedIn), append(b, '\n'), 0o600); err != nil {
 		return err
 	}
-	return settle(next, dir)
+	if made.Format == formatClone {
+		return publish(next, dir)
+	}
+	// An archive is on disk already. Requests wait, and syncing a busy file system can take seconds.
+	err = durable.Rename(next, dir)
+	for parent := s.snapshotDir(ref); err == nil && parent != filepath.Clean(s.cfg.Dir); {
+		parent = filepath.Dir(parent)
+		err = durable.SyncDir(parent)
+	}
+	return err
 }
 
-// settle gives a whole snapshot its name, once all of it is on disk.
-func settle(next, dir string) error {
+// publish gives a snapshot its name once all of it is on disk.
+func publish(next, dir string) error {
 	root, err := os.OpenRoot(next)
 	if err != nil {
 		return err
@@ -157,11 +166,11 @@ func (s *Store) compress(ctx context.Context, from *os.Root, file string) error 
 	if err != nil {
 		return errors.Join(err, f.Close())
 	}
-	return errors.Join(archive.Write(ctx, out, from), out.Close(), f.Close())
+	return errors.Join(archive.Write(ctx, out, from), out.Close(), f.Sync(), f.Close())
 }
 
-// lowWater is the free space that copies leave to what the node itself writes, and roomEvery
-// how much may be written before it is looked at again.
+// Copies leave lowWater of free space to what the node itself writes. They look at the free space
+// again after each roomEvery bytes.
 const (
 	lowWater  = 256 * api.MiB
 	roomEvery = 8 << 20
@@ -196,8 +205,8 @@ func (w *boundedWriter) Write(p []byte) (int, error) {
 	return w.File.Write(p)
 }
 
-// RestoreSnapshot puts what is in a snapshot in the place of an instance's data, all or
-// nothing. Nothing of the instance may run.
+// RestoreSnapshot replaces an instance's data by those in a snapshot, all or nothing. Nothing of the
+// instance may run.
 func (s *Store) RestoreSnapshot(ctx context.Context, ref api.Ref, name string, svc *api.Service) error {
 	dir, err := s.findSnapshot(ref, name)
 	if err != nil {
@@ -207,7 +216,7 @@ func (s *Store) RestoreSnapshot(ctx context.Context, ref api.Ref, name string, s
 		if err := s.root.MkdirAll(ref.Service, 0o700); err != nil {
 			return err
 		}
-		return s.replace(ctx, Name(ref), hard(svc), func(to *os.Root) error { return s.unpack(ctx, dir, to) })
+		return s.replace(ctx, Name(ref), hardQuota(svc), func(to *os.Root) error { return s.unpack(ctx, dir, to) })
 	})
 	if err != nil {
 		return fmt.Errorf("restore snapshot %s of %s: %w", name, ref, err)
@@ -246,6 +255,10 @@ func (s *Store) unclone(ctx context.Context, dir string, to *os.Root) error {
 func (s *Store) RemoveSnapshot(ref api.Ref, name string) error {
 	dir, err := s.findSnapshot(ref, name)
 	if err != nil {
+		if api.ValidName(name) { // a ten that was killed may have left half of it
+			half := filepath.Join(s.snapshotDir(ref), name+newSuffix)
+			return cmp.Or(s.locked(s.ctx, Name(ref), func() error { return os.RemoveAll(half) }), err)
+		}
 		return err
 	}
 	// What is half removed must not pass for a snapshot.

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/keylock"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
@@ -35,11 +36,12 @@ type Store struct {
 	method   api.QuotaMethod
 	lacks    string // why no quota can be enforced
 	projects projects
-	locks    locks
+	locks    keylock.Locks[string] // of directories
 	// moves is held for reading while an image changes its directory.
-	moves   sync.RWMutex
-	watch   watch
-	watcher watcher
+	moves    sync.RWMutex
+	measured measured
+	watcher  watcher
+	readers  readers
 
 	//nolint:containedctx // the life of what goes on when its caller has given up
 	ctx    context.Context
@@ -56,12 +58,12 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open storage: %w", err)
 	}
-	s := &Store{cfg: cfg, root: root, locks: locks{held: make(map[string]chan struct{})}}
+	s := &Store{cfg: cfg, root: root}
 	s.watcher.store = s
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.method, s.lacks = s.choose()
 	if cfg.Registerer != nil {
-		if err := cfg.Registerer.Register(&s.watch); err != nil {
+		if err := cfg.Registerer.Register(&s.measured); err != nil {
 			return nil, errors.Join(fmt.Errorf("open storage: register metrics: %w", err), root.Close())
 		}
 	}
@@ -87,7 +89,7 @@ func (s *Store) Close() error {
 	s.watcher.close()
 	s.wg.Wait()
 	if s.cfg.Registerer != nil {
-		s.cfg.Registerer.Unregister(&s.watch)
+		s.cfg.Registerer.Unregister(&s.measured)
 	}
 	return s.root.Close()
 }
@@ -95,7 +97,7 @@ func (s *Store) Close() error {
 // Method returns how quotas are enforced here; empty when they can't be.
 func (s *Store) Method() api.QuotaMethod { return s.method }
 
-// Lacks says what services may ask for and this node can't do, and why; see api.Node.
+// Lacks returns the fields of a service that this node can't enforce, and why; see api.Node.
 func (s *Store) Lacks() map[string]string {
 	if s.lacks == "" {
 		return nil
@@ -106,8 +108,8 @@ func (s *Store) Lacks() map[string]string {
 // Name returns the name of an instance's data directory.
 func Name(ref api.Ref) string { return path.Join(ref.Service, ref.ID) }
 
-// hard returns what the service bounds its instances to; 0 for nothing.
-func hard(svc *api.Service) api.Size {
+// hardQuota returns the quota that is enforced; 0 for none.
+func hardQuota(svc *api.Service) api.Size {
 	if svc.StorageQuotaSoft {
 		return 0
 	}
@@ -119,7 +121,7 @@ func hard(svc *api.Service) api.Size {
 // and another Prepare waits for it.
 func (s *Store) Prepare(ctx context.Context, ref api.Ref, svc *api.Service) error {
 	done := make(chan error, 1)
-	name, quota := Name(ref), hard(svc)
+	name, quota := Name(ref), hardQuota(svc)
 	s.wg.Go(func() { //nolint:contextcheck // see above
 		done <- s.locked(ctx, name, func() error { return s.enforce(s.ctx, name, quota, true) })
 	})
@@ -137,7 +139,7 @@ func (s *Store) Prepare(ctx context.Context, ref api.Ref, svc *api.Service) erro
 // errAtWork is why a quota waits for the next start.
 var errAtWork = errors.New("the instance runs")
 
-// enforce gives a directory, which is made if there is none, its quota. The name is locked.
+// enforce makes a directory, if there is none, and gives it its quota. The name is locked.
 func (s *Store) enforce(ctx context.Context, name string, quota api.Size, atRest bool) error {
 	if err := s.root.MkdirAll(name, 0o700); err != nil {
 		return err
@@ -152,7 +154,7 @@ func (s *Store) enforce(ctx context.Context, name string, quota api.Size, atRest
 		return s.resize(ctx, d, quota, atRest)
 	case d.image != "" && !atRest, quota > 0 && s.method == api.QuotaByImage && !atRest:
 		return errAtWork
-	case d.image != "": // it has no bound any more
+	case d.image != "": // its quota was lifted
 		d.close()
 		return s.replace(ctx, name, 0, func(to *os.Root) error { return s.carry(ctx, name, to) })
 	case quota == 0:
@@ -197,6 +199,7 @@ func (s *Store) Remove(name string) error {
 }
 
 func (s *Store) remove(name string) error {
+	s.readers.end(name)
 	d, err := s.look(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -229,6 +232,7 @@ func (s *Store) Rename(from, to string) error {
 
 // release unmounts a directory's image, which then moves with it.
 func (s *Store) release(name string) error {
+	s.readers.end(name)
 	d, err := s.look(name)
 	if err != nil {
 		return err
@@ -275,36 +279,13 @@ func (s *Store) look(name string) (*directory, error) {
 	return d, nil
 }
 
-// locks lets one at a time work on a directory, and those that may take its place.
-type locks struct {
-	mu   sync.Mutex
-	held map[string]chan struct{} // closed when free again
-}
-
+// locked calls f while nobody else works on a directory, or on those that may take its place.
 func (s *Store) locked(ctx context.Context, name string, f func() error) error {
-	l := &s.locks
 	name, _, _ = strings.Cut(name, ".") // no id has a dot
-	for {
-		l.mu.Lock()
-		other, ok := l.held[name]
-		if !ok {
-			break
-		}
-		l.mu.Unlock()
-		select {
-		case <-other:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
+	unlock, err := s.locks.Lock(ctx, name)
+	if err != nil {
+		return err
 	}
-	mine := make(chan struct{})
-	l.held[name] = mine
-	l.mu.Unlock()
-	defer func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		delete(l.held, name)
-		close(mine)
-	}()
+	defer unlock()
 	return f()
 }

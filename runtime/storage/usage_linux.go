@@ -64,8 +64,8 @@ func (s *Store) count(ctx context.Context, name string) (c count, err error) {
 	return c, err
 }
 
-// countImage asks the file system in an image; of one that has not been mounted since the
-// machine was started it tells what the image takes.
+// countImage asks the file system in an image. For an image that has not been mounted since the
+// machine was started it returns what the file takes.
 func (s *Store) countImage(d *directory, c *count) (err error) {
 	c.method = api.QuotaByImage
 	if !d.mounted {

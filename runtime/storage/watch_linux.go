@@ -12,10 +12,9 @@ import (
 )
 
 const (
-	// watchEvery is how long a changed quota may take to reach an instance that runs, and a
-	// warning to be given.
+	// Within watchEvery a changed quota reaches a running instance, and a warning is given.
 	watchEvery = 15 * time.Second
-	// watchShare is the part of one processor, 1/n, that looking may take.
+	// Looking may take 1/watchShare of a processor.
 	watchShare = 20
 	// busyWait is how long a look waits for whoever works on a directory.
 	busyWait = 100 * time.Millisecond
@@ -28,16 +27,16 @@ type measure struct {
 	soft        bool // it may use more
 }
 
-// mark is how full an instance is: what it is warned of once.
-type mark uint8
+// fullness is how much of its quota an instance has used. Each step up is a warning.
+type fullness uint8
 
 const (
-	fine mark = iota
+	fine fullness = iota
 	nearlyFull
 	full
 )
 
-func (m measure) mark() mark {
+func (m measure) fullness() fullness {
 	switch {
 	case m.used >= m.quota/100*99: // the rest is too small for most that is written
 		return full
@@ -48,16 +47,16 @@ func (m measure) mark() mark {
 	}
 }
 
-// watch is what was last measured, as metrics.
-type watch struct {
+// measured is what was measured last, as metrics.
+type measured struct {
 	last atomic.Pointer[map[api.Ref]measure]
 }
 
 // Full returns the quota of an instance that had used all of it when it was last looked at, and can
 // store nothing more; 0 for any other.
 func (s *Store) Full(ref api.Ref) api.Size {
-	if all := s.watch.last.Load(); all != nil {
-		if m, ok := (*all)[ref]; ok && !m.soft && m.mark() == full {
+	if all := s.measured.last.Load(); all != nil {
+		if m, ok := (*all)[ref]; ok && !m.soft && m.fullness() == full {
 			return m.quota
 		}
 	}
@@ -67,7 +66,7 @@ func (s *Store) Full(ref api.Ref) api.Size {
 // Watch looks at the instances that have a quota until ctx ends: it enforces one that has
 // changed, and warns of those that are nearly full.
 func (s *Store) Watch(ctx context.Context, assigned func(yield func(api.Assignment) bool)) {
-	marks := make(map[api.Ref]mark)
+	marks := make(map[api.Ref]fullness)
 	timer := time.NewTimer(watchEvery)
 	defer timer.Stop()
 	for {
@@ -83,9 +82,9 @@ func (s *Store) Watch(ctx context.Context, assigned func(yield func(api.Assignme
 }
 
 // lookAtAll is one round of Watch. It returns how full the instances are.
-func (s *Store) lookAtAll(ctx context.Context, assigned func(yield func(api.Assignment) bool), before map[api.Ref]mark) map[api.Ref]mark {
+func (s *Store) lookAtAll(ctx context.Context, assigned func(yield func(api.Assignment) bool), before map[api.Ref]fullness) map[api.Ref]fullness {
 	all := make(map[api.Ref]measure)
-	marks := make(map[api.Ref]mark)
+	marks := make(map[api.Ref]fullness)
 	for a := range assigned {
 		if _, had := before[a.Instance.Ref()]; a.Service.StorageQuota == 0 && !had {
 			continue
@@ -102,21 +101,21 @@ func (s *Store) lookAtAll(ctx context.Context, assigned func(yield func(api.Assi
 		case !there:
 			continue
 		}
-		if m.quota == 0 { // any more, and it is lifted
+		if m.quota == 0 { // it was just lifted
 			continue
 		}
 		all[m.ref] = m
-		if marks[m.ref] = m.mark(); marks[m.ref] > before[m.ref] {
+		if marks[m.ref] = m.fullness(); marks[m.ref] > before[m.ref] {
 			s.warn(m)
 		}
 	}
-	s.watch.last.Store(&all)
+	s.measured.last.Store(&all)
 	return marks
 }
 
 func (s *Store) warn(m measure) {
 	text := "an instance has used 80 % of its storage_quota"
-	if m.mark() == full {
+	if m.fullness() == full {
 		text = "an instance has used all of its storage_quota"
 	}
 	s.cfg.Logger.Warn(text, "instance", m.ref, "used", m.used, "quota", m.quota)
@@ -131,7 +130,7 @@ func (s *Store) measure(ctx context.Context, m *measure, svc *api.Service) (ther
 	if err != nil || !c.there {
 		return c.there, err
 	}
-	if quota := hard(svc); s.lacks == "" && c.quota != quota {
+	if quota := hardQuota(svc); s.lacks == "" && c.quota != quota {
 		err := s.locked(short, name, func() error { return s.enforce(ctx, name, quota, false) })
 		if err != nil && !errors.Is(err, errAtWork) {
 			return true, err
@@ -150,13 +149,13 @@ var (
 )
 
 // Describe implements prometheus.Collector.
-func (w *watch) Describe(ch chan<- *prometheus.Desc) {
+func (w *measured) Describe(ch chan<- *prometheus.Desc) {
 	ch <- usedDesc
 	ch <- quotaDesc
 }
 
 // Collect implements prometheus.Collector.
-func (w *watch) Collect(ch chan<- prometheus.Metric) {
+func (w *measured) Collect(ch chan<- prometheus.Metric) {
 	all := w.last.Load()
 	if all == nil {
 		return

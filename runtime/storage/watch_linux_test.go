@@ -19,7 +19,7 @@ func TestWatch(t *testing.T) {
 		soft.Name, soft.StorageQuotaSoft = "soft", true
 		lax := api.Ref{Service: "soft", ID: "one"}
 		must(t, f.Prepare(t.Context(), one, hard), f.Prepare(t.Context(), lax, soft))
-		marks := map[api.Ref]mark{}
+		marks := map[api.Ref]fullness{}
 		look := func() (warnings int) {
 			f.log.Reset()
 			marks = f.lookAtAll(t.Context(), func(yield func(api.Assignment) bool) {
@@ -50,7 +50,7 @@ func TestWatch(t *testing.T) {
 			}
 		}
 		registry := prometheus.NewRegistry()
-		registry.MustRegister(&f.watch)
+		registry.MustRegister(&f.measured)
 		if n, err := testutil.GatherAndCount(registry); n != 4 || err != nil {
 			t.Errorf("%d metrics, %v", n, err)
 		}

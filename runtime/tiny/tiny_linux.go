@@ -4,8 +4,8 @@
 // own: an ELF file of one page that exists in anonymous memory only.
 //
 // It is for processes that do one simple thing for as long as an instance or a server
-// lives, where a copy of this binary would cost megabytes and milliseconds, and a helper
-// on disk would have to be installed, found and kept in step. The instructions are a
+// lives. A copy of this binary would cost megabytes and milliseconds, and a helper on disk
+// would have to be installed, found and kept in step. The instructions are a
 // function in assembly that uses nothing but its registers, its stack and system calls.
 package tiny
 

@@ -1,5 +1,5 @@
 // Package tree goes through directory trees that programs have made, and may be changing. A
-// name in them is any bytes that the kernel takes, while [io/fs] refuses what is not UTF-8.
+// name may be any bytes that the kernel takes; [io/fs] refuses names that are not UTF-8.
 package tree
 
 import (
@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// maxPath is the longest path of a directory that is gone into, in bytes. The kernel takes
-	// no longer one, so only who means to can make it. A walk has a file open for each level.
+	// maxPath is the longest path of a directory, in bytes, that a walk goes into. The kernel takes no
+	// longer one, so a program makes one only on purpose. A walk has a file open for each level.
 	maxPath = 4096
 	// readAtOnce is how many entries of a directory are in memory at once.
 	readAtOnce = 1024
@@ -28,15 +28,15 @@ type Entry struct {
 	Path        string   // where it is in the root that Walk was given
 }
 
-// Visit takes an entry. A directory comes a second time, with an error, if it can't be read: that
-// is [fs.ErrNotExist] if it has gone meanwhile, and [syscall.ENAMETOOLONG] if it is too deep.
-// Where the error is not nil, there may be no more than that. A visit of a directory that returns
-// [fs.SkipDir] leaves out what is in it.
+// Visit takes an entry. A directory that can't be read comes a second time, with an error:
+// [fs.ErrNotExist] if it has gone meanwhile, [syscall.ENAMETOOLONG] if it is too deep. With an
+// error, the entry may be empty. If the visit of a directory returns [fs.SkipDir], the walk leaves
+// out what is in it.
 type Visit func(e Entry, err error) error
 
-// Walk visits what has a name in a root and, if that is a directory, all that is below it: a
-// directory before what is in it, and else in no order. It follows no links. It ends with the
-// first error that a visit returns.
+// Walk visits the file of that name in a root and, if it is a directory, everything below it. It visits a
+// directory before what is in it, and has no other order. It follows no links. It ends with the first
+// error that a visit returns.
 func Walk(root *os.Root, name string, visit Visit) error { return walk(root, name, name, visit) }
 
 func walk(in *os.Root, name, at string, visit Visit) error {
@@ -82,7 +82,7 @@ func (e Entry) open() (*os.Root, error) {
 
 func (e Entry) gone() error { return &fs.PathError{Op: "open", Path: e.Path, Err: fs.ErrNotExist} }
 
-// files visits what is in a directory but for other directories, whose names it returns.
+// files visits the files in a directory and returns the names of the directories in it.
 func (e Entry) files(dir *os.Root, visit Visit) (below []string, err error) {
 	f, err := dir.Open(".")
 	if err != nil {

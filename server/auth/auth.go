@@ -1,8 +1,8 @@
 // Package auth decides who is asking and what they may do: bearer tokens, the local
 // admin socket, the limit on failed attempts, and the one policy function [Allow].
 //
-// Only the SHA-256 of a token is known here. A token is looked up by its public id and
-// compared in constant time; when it was last used is kept in memory only.
+// The package knows only the SHA-256 of a token. It looks a token up by its public id and
+// compares the hash in constant time. The time of a token's last use is kept in memory only.
 package auth
 
 import (
@@ -62,8 +62,8 @@ type Config struct {
 	// Token looks a stored token up by its id.
 	Token func(id string) (*api.Token, bool)
 	Now   func() time.Time
-	// Remote tells the address a request came from: never from a header that the client
-	// controls.
+	// Remote returns the address that a request came from. It must not trust a header that the
+	// client controls.
 	Remote func(*http.Request) string
 }
 
@@ -84,11 +84,10 @@ func New(cfg Config) (*Authenticator, error) {
 	return &Authenticator{cfg: cfg, limiter: newLimiter(), lastUsed: map[string]time.Time{}}, nil
 }
 
-// Authenticate returns the request's principal: anonymous when it carries no
-// credentials. Credentials that don't hold are CodeUnauthenticated, and after ten of these
-// from an address within a minute CodeTooManyRequests. Those that hold are not affected:
-// clients share addresses, and nobody finds 256 random bits by trying. The local socket's
-// peers are admins whatever they send.
+// Authenticate returns the request's principal, which is anonymous without credentials. Wrong
+// credentials are CodeUnauthenticated, and after ten of them from an address within a minute
+// CodeTooManyRequests. The limit does not affect valid credentials: clients share addresses, and
+// nobody guesses 256 random bits. The local socket's peers are admins whatever they send.
 func (a *Authenticator) Authenticate(r *http.Request) (Principal, error) {
 	p := Principal{Remote: a.cfg.Remote(r)}
 	if peer, ok := peerOf(r.Context()); ok && peer.trusted {
@@ -142,8 +141,8 @@ func (a *Authenticator) verify(header []string, now time.Time) (*api.Token, erro
 	return t, nil
 }
 
-// Valid reports whether the principal's token still exists and has not expired, for
-// whoever goes on answering a request long after it was authenticated.
+// Valid reports whether the principal's token still exists and has not expired. It is for
+// requests that are answered long after they were authenticated.
 func (a *Authenticator) Valid(p Principal) bool {
 	if p.TokenID == "" {
 		return true

@@ -12,9 +12,9 @@ const (
 	maxAddresses  = 8192 // about 1 MB
 )
 
-// limiter counts failed attempts by remote address. Its memory is bounded: every window
-// is equally long, so the order of arrival is the order of expiry, and where there are
-// more addresses than maxAddresses the oldest window goes first.
+// limiter counts failed attempts by remote address. Every window is equally long, so the order of
+// arrival is the order of expiry. To bound the memory, the oldest window goes when there are more
+// than maxAddresses.
 type limiter struct {
 	mu      sync.Mutex
 	windows map[string]*window
@@ -29,8 +29,8 @@ type window struct {
 
 func newLimiter() *limiter { return &limiter{windows: map[string]*window{}} }
 
-// fail counts a failed attempt, and returns for how long the address has had too many
-// before it; 0 when it has not.
+// fail counts a failed attempt. If the address has had too many before, it returns how long the
+// address stays locked; otherwise 0.
 func (l *limiter) fail(address string, now time.Time) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +64,8 @@ func (l *limiter) dropOldest() {
 	l.order = l.order[1:]
 }
 
-// limiterKey counts an IPv6 client by its /64, the least that one client is given.
+// limiterKey returns the address to count by. For IPv6 that is the /64 network, the least that
+// one client gets.
 func limiterKey(address string) string {
 	ip, err := netip.ParseAddr(address)
 	if err != nil || ip.Unmap().Is4() {

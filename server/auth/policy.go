@@ -2,7 +2,7 @@ package auth
 
 import "github.com/tenement-fleet/tenement/api"
 
-// Access is the least that an endpoint asks of whoever calls it.
+// Access is who may call an endpoint.
 type Access int
 
 // The levels of access.

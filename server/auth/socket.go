@@ -17,9 +17,9 @@ type peer struct {
 	trusted bool
 }
 
-// ConnContext marks the requests of a connection over the local socket whose peer is
-// root or runs as the same user as this process, as the kernel tells it. It is meant for
-// http.Server.ConnContext; a connection of any other kind stays unmarked.
+// ConnContext is for http.Server.ConnContext. It marks the requests of a connection over the
+// local socket if the kernel says that the peer is root or this process's user. It does not mark
+// other connections.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	uc, ok := c.(*net.UnixConn)
 	if !ok {
@@ -27,7 +27,7 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	}
 	uid, err := peerUID(uc)
 	if err != nil {
-		return ctx // no proof, no trust: the peer needs a token
+		return ctx // without proof the peer needs a token
 	}
 	return context.WithValue(ctx, peerKey{}, peer{uid: uid, trusted: uid == 0 || uid == os.Geteuid()})
 }
@@ -37,8 +37,8 @@ func peerOf(ctx context.Context) (peer, bool) {
 	return p, ok
 }
 
-// Listen opens the local admin socket at path with mode 0600. A socket that a server
-// which is gone left behind is replaced; one that somebody still answers on is an error.
+// Listen opens the local admin socket at path with mode 0600. It replaces a socket that a dead
+// server has left. It is an error if a server still answers on the socket.
 func Listen(ctx context.Context, path string) (*net.UnixListener, error) {
 	if fi, err := os.Lstat(path); err == nil && fi.Mode()&os.ModeSocket == 0 {
 		return nil, fmt.Errorf("listen on admin socket: %s exists and is no socket", path)

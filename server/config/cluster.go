@@ -8,7 +8,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// checkCluster holds [cluster] against its rules and completes the addresses to join.
+// checkCluster checks [cluster] and completes the addresses to join.
 func (l *loader) checkCluster() {
 	c := &l.cfg.Cluster
 	if c.NodeName != "" && !api.ValidName(c.NodeName) {
@@ -42,10 +42,10 @@ func (l *loader) checkCluster() {
 	l.checkPorts()
 }
 
-// nodeSuffix is what the names end with by which servers know each other.
+// nodeSuffix ends the names of the servers in the certificates that they show each other.
 const nodeSuffix = ".node.tenement"
 
-// checkPorts refuses one port for two things.
+// checkPorts refuses a port that has two uses.
 func (l *loader) checkPorts() {
 	c := l.cfg
 	if p := c.Cluster.PeerPort; p != 0 && (p == c.Port || p == c.Cluster.GossipPort) {
@@ -68,7 +68,7 @@ func (l *loader) checkPorts() {
 	c.TLSNames = names
 }
 
-// peerAddress completes an address by the default port.
+// peerAddress adds the default port to an address without one.
 func peerAddress(text string) (string, bool) {
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {

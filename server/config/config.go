@@ -1,8 +1,8 @@
 // Package config turns tenement.toml, TENEMENT_* variables and flags into api types.
 //
-// Everything that is wrong is found before anything is started, and reported together:
-// [Load] returns [Problems] with file, line, key, what came and what is allowed.
-// A flag beats a variable, a variable the file, the file the default.
+// [Load] finds everything that is wrong before anything starts. It returns all [Problems] together,
+// each with file, line, key, the value and what is allowed. A flag wins over a variable, a variable
+// over the file, the file over the default.
 package config
 
 import (
@@ -29,15 +29,16 @@ const (
 	DefaultGossipPort = 7946
 	DefaultPeerPort   = 7947
 	// DefaultOvercommit is large because most instances sleep most of the time.
-	DefaultOvercommit = 16
-	DefaultDomain     = "localhost"
-	DefaultLogMaxAge  = api.Duration(7 * 24 * time.Hour)
-	DefaultLogMaxSize = api.GiB
-	rootDataDir       = "/var/lib/tenement"
-	fileName          = "tenement.toml"
+	DefaultOvercommit   = 16
+	DefaultDomain       = "localhost"
+	DefaultLogMaxAge    = api.Duration(7 * 24 * time.Hour)
+	DefaultLogMaxSize   = api.GiB
+	DefaultStoreMaxSize = 20 * api.GiB
+	rootDataDir         = "/var/lib/tenement"
+	fileName            = "tenement.toml"
 )
 
-// Config is everything that ten serve is told.
+// Config is the whole configuration of a server.
 type Config struct {
 	File    string `json:"file,omitempty"` // absolute; empty: there was none
 	DataDir string `json:"data_dir"`       // absolute
@@ -48,37 +49,43 @@ type Config struct {
 	Domain   string `json:"domain"`
 	TLS      TLS    `json:"tls"`
 
-	// TLSPort is where the same is served with a certificate of the cluster's CA, for
-	// TLSNames too; 0: nowhere.
+	// TLSPort serves the same with a certificate of the cluster's CA, which is for TLSNames too; 0:
+	// no such port.
 	TLSPort  int      `json:"tls_port,omitempty"`
 	TLSNames []string `json:"tls_names,omitempty"`
 
 	TrustedProxies []string `json:"trusted_proxies,omitempty"` // networks, as netip.Prefix writes them
 
-	// CloseMetadata keeps instances from what the cloud tells this machine.
+	// CloseMetadata keeps instances from the metadata service of the cloud.
 	CloseMetadata bool `json:"close_metadata,omitempty"`
+	// MetricsPublic opens /metrics without a token.
+	MetricsPublic bool `json:"metrics_public,omitempty"`
 
 	MaxConcurrentStarts int          `json:"max_concurrent_starts"` // 0: by the number of cores
 	MaxConnections      int          `json:"max_connections"`       // 0: by memory and the limit on open files
 	LogMaxAge           api.Duration `json:"log_max_age"`
 	LogMaxSize          api.Size     `json:"log_max_size"`
+	StoreMaxSize        api.Size     `json:"store_max_size"`
 
 	Cluster Cluster `json:"cluster"`
+	Backup  Backup  `json:"backup,omitzero"`
 
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
 	Instances []api.Ref      `json:"instances,omitempty"`
 	Routing   Routing        `json:"routing"`
+	// InstanceSettings holds the variables and limits of those Instances that have their own.
+	InstanceSettings map[api.Ref]*api.Settings `json:"instance_settings,omitempty"`
 
-	// Missing is what services name and this machine does not have: their instances can't
-	// start here, all others can.
+	// Missing lists what services name and this machine lacks. Their instances can't start here,
+	// all others can.
 	Missing Problems `json:"missing,omitempty"`
-	// Warnings are for the log: nothing that stands in the way of a start.
+	// Warnings are for the log. They keep nothing from starting.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// Host returns the host at which the root domain is reached: names below localhost lead to
-// 127.0.0.1, wherever the server listens.
+// Host returns the host that reaches the root domain. Names below localhost lead to 127.0.0.1, even
+// if the server listens elsewhere.
 func (c *Config) Host() string {
 	ip, err := netip.ParseAddr(c.Bind)
 	first := ip == netip.AddrFrom4([4]byte{127, 0, 0, 1}) || ip == netip.IPv6Loopback()
@@ -96,7 +103,7 @@ type TLS struct {
 	Staging   bool   `json:"staging,omitempty"`
 }
 
-// Cluster is what a server is told about the other servers.
+// Cluster is the configuration for a cluster of several servers.
 type Cluster struct {
 	Join            []string `json:"join,omitempty"`        // host:port of peer ports
 	SecretFile      string   `json:"secret_file,omitempty"` // absolute; empty: the server's own
@@ -106,8 +113,8 @@ type Cluster struct {
 	PeerPort        int      `json:"peer_port"`           // 0: any free one
 	GossipPort      int      `json:"gossip_port"`         // 0: any free one
 	Advertise       string   `json:"advertise,omitempty"` // a host; empty: found out
-	// FixedPeerPort and FixedGossipPort say that no other port will do: somebody asked for this
-	// one, or other servers are told of it by somebody else than this server.
+	// FixedPeerPort and FixedGossipPort say that the server may take no other port: somebody asked
+	// for this one, or people tell other servers about it.
 	FixedPeerPort   bool              `json:"-"`
 	FixedGossipPort bool              `json:"-"`
 	Vote            bool              `json:"vote"`
@@ -115,8 +122,8 @@ type Cluster struct {
 	Zone            string            `json:"zone,omitempty"`
 	Provider        string            `json:"provider,omitempty"`
 	Labels          map[string]string `json:"labels,omitempty"`
-	// What the limits of the instances on this server may add up to, as a multiple of
-	// what the server has; 0 is no bound.
+	// MemoryOvercommit and CPUOvercommit bound the sum of the limits of the instances on this
+	// server, as multiples of what the server has; 0 is no bound.
 	MemoryOvercommit int `json:"memory_overcommit"`
 	CPUOvercommit    int `json:"cpu_overcommit"`
 }
@@ -130,8 +137,8 @@ type Defaults struct {
 	BackoffMax     api.Duration `json:"backoff_max"`
 }
 
-// Routing says which services serve the root domain, its subdomains and its paths,
-// besides the hosts that services and instances have of their own.
+// Routing says which services serve the root domain, its subdomains and its paths. Services and
+// instances have hosts of their own besides.
 type Routing struct {
 	Default   string            `json:"default,omitempty"`
 	Subdomain map[string]string `json:"subdomain,omitempty"`
@@ -154,7 +161,7 @@ type Options struct {
 	Dir   string   // working directory; empty: the process's
 }
 
-// Flags are the settings that a command line can give. Zero values were not given.
+// Flags are the settings that a command line can give. A zero value means that the flag is absent.
 type Flags struct {
 	DataDir string
 	Bind    string
@@ -178,7 +185,7 @@ type Flags struct {
 	Vote            *bool
 }
 
-// texts returns the flags that were given, by the setting they stand for.
+// texts returns the given flags, by setting.
 func (f Flags) texts() map[string]flagText {
 	out := make(map[string]flagText)
 	add := func(setting, flag, text string) {
@@ -220,8 +227,8 @@ func (f Flags) texts() map[string]flagText {
 
 type flagText struct{ flag, text string }
 
-// Load reads the configuration. Its error is [Problems]. No file at all is fine, unless
-// one was asked for.
+// Load reads the configuration. Its error is [Problems]. There need not be a file, unless the
+// options name one.
 func Load(o Options) (*Config, error) {
 	l := newLoader(o)
 	l.readFile()
@@ -233,8 +240,11 @@ func (l *loader) load() (*Config, error) {
 	l.readSettings()
 	l.readServices()
 	l.readInstances()
+	l.declareConfigured()
 	l.readRouting()
+	l.readBackup()
 	l.checkSockets()
+	l.checkFixedPorts()
 	l.cfg.Warnings = l.warnings()
 	l.cfg.Missing.sort()
 	if err := l.problems.err(); err != nil {
@@ -243,10 +253,10 @@ func (l *loader) load() (*Config, error) {
 	return l.cfg, nil
 }
 
-// DataDir returns the data directory that Load would find, whatever else may be wrong
-// with the configuration: a command that only looks for the server's socket and token
-// there has no use for the rest, and the server may have read the file when it was sound. It
-// fails when the file names a directory that can't be made out.
+// DataDir returns the data directory that Load would find, even if something else is wrong with the
+// configuration. It is for commands that look there for the server's socket and token: the running
+// server may have read the file before somebody broke it. DataDir fails if the file may name a
+// directory that it can't read.
 func DataDir(o Options) (string, error) {
 	l := newLoader(o)
 	l.readFile()
@@ -264,7 +274,7 @@ func DataDir(o Options) (string, error) {
 	return l.cfg.DataDir, nil
 }
 
-// salvage reads what stands before the mistake in a file that is no TOML.
+// salvage reads a file that is no TOML up to its first mistake.
 func (l *loader) salvage() error {
 	data, err := os.ReadFile(l.cfg.File)
 	if err != nil {
@@ -284,16 +294,17 @@ func (l *loader) salvage() error {
 	return nil
 }
 
-// loader is one Load under way.
+// loader is the state of one Load.
 type loader struct {
 	o    Options
 	env  map[string]string
-	dir  string // of the file: what relative paths in it start from
+	dir  string // the directory of the file, from which its relative paths start
 	doc  *document
 	cfg  *Config
 	from map[string]origin // setting → where its value came from
 
 	elsewhere bool // the file is another machine's
+	pushed    bool // the file's directory becomes a bundle
 
 	problems Problems
 	notes    []string // warnings about services
@@ -320,7 +331,7 @@ func newLoader(o Options) *loader {
 	}
 	l.cfg = &Config{
 		Port: DefaultPort, Domain: DefaultDomain, DataDir: l.defaultDataDir(),
-		LogMaxAge: DefaultLogMaxAge, LogMaxSize: DefaultLogMaxSize,
+		LogMaxAge: DefaultLogMaxAge, LogMaxSize: DefaultLogMaxSize, StoreMaxSize: DefaultStoreMaxSize,
 		Cluster: Cluster{
 			PeerPort: DefaultPeerPort, GossipPort: DefaultGossipPort, Vote: true,
 			MemoryOvercommit: DefaultOvercommit, CPUOvercommit: DefaultOvercommit,
@@ -332,8 +343,13 @@ func newLoader(o Options) *loader {
 	return l
 }
 
-// xdg returns an XDG base directory: the variable's if it is absolute, as the
-// specification asks, else that below the home directory; "" when there is no home.
+// getenv returns the value of TENEMENT_X or else TEN_X, and the name under which it is set.
+func (l *loader) getenv(name string) (value, from string) {
+	return typed.Variable(func(n string) string { return l.env[n] }, name)
+}
+
+// xdg returns an XDG base directory: that of the variable if it is absolute, as the specification
+// demands, else the one below the home directory; "" without a home.
 func (l *loader) xdg(variable, below string) string {
 	if dir := l.env[variable]; filepath.IsAbs(dir) {
 		return dir
@@ -354,13 +370,12 @@ func (l *loader) defaultDataDir() string {
 	return rootDataDir
 }
 
-// findFile returns the file to read: the one that was asked for, else one that is there;
-// "" when there is none.
+// findFile returns the file to read: the named one, else the first that exists; "" if none does.
 func (l *loader) findFile() string {
 	if l.o.File != "" {
 		return l.abs(l.o.Dir, l.o.File)
 	}
-	if name := l.env["TENEMENT_CONFIG"]; name != "" {
+	if name, _ := l.getenv("TENEMENT_CONFIG"); name != "" {
 		return l.abs(l.o.Dir, name)
 	}
 	places := []string{filepath.Join(l.o.Dir, fileName)}
@@ -400,7 +415,7 @@ func (l *loader) readFile() {
 	l.parse(name, data)
 }
 
-// parse takes in the file.
+// parse reads the text of the file.
 func (l *loader) parse(name string, data []byte) {
 	l.cfg.File, l.dir = name, filepath.Dir(name)
 	doc, problem := parseDocument(data)
@@ -418,4 +433,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup"}

@@ -118,6 +118,7 @@ idle_timeout = 60
 startup_timeout = 5.5
 request_timeout = "1m30s"
 stop_timeout = 2
+writable = ["media"]
 restart = "on-failure"
 max_restarts = 0
 restart_window = 30
@@ -172,7 +173,7 @@ func TestFull(t *testing.T) {
 			Advertise: "10.0.0.9", Region: "eu", Zone: "eu-1", Provider: "acme", Labels: map[string]string{"disk": "nvme"},
 			MemoryOvercommit: 2, CPUOvercommit: 3,
 		},
-		MaxConcurrentStarts: 12, MaxConnections: 5000, LogMaxAge: api.Seconds(36 * 3600), LogMaxSize: 512 * api.MiB,
+		MaxConcurrentStarts: 12, MaxConnections: 5000, LogMaxAge: api.Seconds(36 * 3600), LogMaxSize: 512 * api.MiB, StoreMaxSize: DefaultStoreMaxSize,
 		Defaults: Defaults{
 			HealthInterval: api.Seconds(7), MaxRestarts: 4, RestartWindow: api.Seconds(120),
 			BackoffBase: 250e6, BackoffMax: 4000.5e6,
@@ -194,7 +195,7 @@ func TestFull(t *testing.T) {
 				Affinities:   []api.Affinity{{Match: "label.gpu", Weight: 50}, {Match: "provider = acme", Weight: -20}},
 				AntiAffinity: []string{"web"},
 			},
-			OnDisconnect: api.DisconnectStop,
+			OnDisconnect: api.DisconnectStop, Writable: []string{"media"},
 			MaxInstances: 9, Source: api.SourceFile,
 		}},
 		Instances: []api.Ref{{Service: "web", ID: "alice"}, {Service: "web", ID: "bob"}},
@@ -216,7 +217,18 @@ func TestFull(t *testing.T) {
 // above: nothing may be left at its zero value by that.
 func TestEveryFieldHasAKey(t *testing.T) {
 	c, _ := load(t, full)
-	notWritten := []string{"Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
+	fixed, _ := load(t, oneService+"port = 5432") // the full file has no network, and so no port
+	c.Services[0].Port = fixed.Services[0].Port
+	d, _ := load(t, deployed) // a bundle changes the meaning of the full file's paths
+	to, from := c.Services[0], d.Services[0]
+	to.Bundle, to.Build, to.Migrate, to.RolloutRules, to.Jobs = from.Bundle, from.Build, from.Migrate, from.RolloutRules, from.Jobs
+	const replicated = "[service.a]\ncommand = 'true'\nstorage_replicas = 2\nstorage_replicate_every = 60\n"
+	r, _ := load(t, replicated) // the full file keeps no data
+	to.StorageReplicas, to.StorageReplicateEvery = r.Services[0].StorageReplicas, r.Services[0].StorageReplicateEvery
+	c.InstanceSettings, c.MetricsPublic = d.InstanceSettings, d.MetricsPublic
+	b, _ := load(t, backedUp)
+	c.Backup = b.Backup
+	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
 	for i := range s.NumField() {
@@ -247,12 +259,12 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	zero("", reflect.ValueOf(*c))
 	for table, k := range ownKeys {
 		last := k.name[strings.LastIndexByte(k.name, '.')+1:]
-		if !strings.Contains(full, "\n"+last+" = ") {
+		if !strings.Contains(full+deployed, "\n"+last+" = ") {
 			t.Errorf("the full file lacks %s.%s", table, k.name)
 		}
 	}
 	for _, k := range names(serviceKeys) {
-		if !strings.Contains(full, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
+		if !strings.Contains(full+deployed+replicated, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
 			t.Errorf("the full file lacks service.NAME.%s", k)
 		}
 	}
@@ -260,9 +272,11 @@ func TestEveryFieldHasAKey(t *testing.T) {
 
 func TestRenderRoundTrip(t *testing.T) {
 	for name, text := range map[string]string{
-		"empty":   "",
-		"full":    full,
-		"minimal": "[service.a]\ncommand = \"app 'one word' --port={port}\"\n[instances]\na = [\"x\"]\n",
+		"empty":    "",
+		"full":     full,
+		"deployed": deployed,
+		"backup":   backedUp,
+		"minimal":  "[service.a]\ncommand = \"app 'one word' --port={port}\"\n[instances]\na = [\"x\"]\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, dir := load(t, text)
@@ -404,7 +418,7 @@ func TestServiceDefaults(t *testing.T) {
 }
 
 func TestWarnings(t *testing.T) {
-	c, _ := load(t, "", "TENEMENT_PROT=1", "TENEMENT_SERVER=x", "TENEMENT_TOKEN=y", "TENEMENT_ZEBRA=1")
+	c, _ := load(t, "", "TENEMENT_PROT=1", "TENEMENT_SERVER=x", "TENEMENT_TOKEN=y", "TENEMENT_ZEBRA=1", "TENEMENT_HANDOVER=control")
 	want := []string{
 		`the variable TENEMENT_PROT means nothing to ten (did you mean "PORT"?)`,
 		`the variable TENEMENT_ZEBRA means nothing to ten`,

@@ -22,7 +22,8 @@ func TestDocs(t *testing.T) {
 	}
 	got := text
 	for name, section := range map[string]string{
-		"settings": settingsTable(t, settingKeys), "cluster": settingsTable(t, clusterKeys), "service": serviceTable(), "routing": routingTable(),
+		"settings": settingsTable(t, settingKeys), "cluster": settingsTable(t, clusterKeys), "service": serviceTable(), "routing": keyTable(routingKeys),
+		"jobs": keyTable(jobKeys), "instance": keyTable(instanceKeys), "backup": keyTable(backupKeys),
 	} {
 		marks := regexp.MustCompile(`(?s)(<!-- table: ` + name + ` -->\n).*?(<!-- end -->)`)
 		if n := len(marks.FindAllIndex(got, -1)); n != 1 {
@@ -108,10 +109,10 @@ func serviceTable() string {
 	return b.String()
 }
 
-func routingTable() string {
+func keyTable[T any](keys []key[T]) string {
 	var b strings.Builder
 	head(&b, "key", "meaning", "allowed")
-	for _, k := range routingKeys {
+	for _, k := range keys {
 		row(&b, code(k.name), k.doc, k.want)
 	}
 	return b.String()

@@ -21,7 +21,7 @@ type document struct {
 	at   *position
 }
 
-// position is where a key stands and what is below it.
+// position is the line of a key, with the positions of the keys below it.
 type position struct {
 	line  int
 	keys  map[string]*position
@@ -42,10 +42,12 @@ func (p *position) key(name string, line int) *position {
 
 func emptyDocument() *document { return &document{at: &position{}} }
 
-// parseDocument reads TOML. A file that is none has one problem: what follows the first
-// can't be understood.
+// parseDocument reads TOML. It reports only the first mistake: a parser can't read what follows one.
 func parseDocument(data []byte) (*document, *Problem) {
-	data = []byte(typed.Decode(data)) // editors of Windows begin a file with a mark
+	data = []byte(typed.Decode(data)) // editors on Windows put a mark before the text
+	if len(data) >= 2 && (data[0] == 0) != (data[1] == 0) {
+		return nil, &Problem{Got: "UTF-16 without a byte-order mark", Want: "UTF-8", Hint: "save the file as UTF-8"}
+	}
 	doc := emptyDocument()
 	if err := toml.Unmarshal(data, &doc.root); err != nil {
 		p := &Problem{Got: strings.TrimPrefix(err.Error(), "toml: "), Want: "a TOML file"}
@@ -73,13 +75,13 @@ func parseDocument(data []byte) (*document, *Problem) {
 	return doc, nil
 }
 
-// lineOf returns a line, which are counted from 1.
+// lineOf returns the nth line, from 1.
 func lineOf(data []byte, n int) string {
 	lines := strings.Split(string(data), "\n")
 	return lines[min(max(n, 1), len(lines))-1]
 }
 
-// keyAt returns the key that is given at the line; nil when there is none.
+// keyAt returns the key on a line; nil if there is none.
 func keyAt(data []byte, line int) []string {
 	var at []string
 	eachExpression(data, func(x *indexer, table []string, e *unstable.Node) {
@@ -90,7 +92,7 @@ func keyAt(data []byte, line int) []string {
 	return at
 }
 
-// lineOfKey returns the first line at which the key is given; 0 when none is.
+// lineOfKey returns the first line with a key; 0 if there is none.
 func lineOfKey(data []byte, key string) (first int) {
 	eachExpression(data, func(x *indexer, table []string, e *unstable.Node) {
 		if first == 0 && dotted(slices.Concat(table, parts(e.Key()))) == key {
@@ -100,8 +102,8 @@ func lineOfKey(data []byte, key string) (first int) {
 	return first
 }
 
-// eachExpression calls f for every header (table nil) and every assignment below a table,
-// up to the first that can't be understood.
+// eachExpression calls f for every header (with a nil table) and every assignment below a table, up
+// to the first mistake.
 func eachExpression(data []byte, f func(x *indexer, table []string, e *unstable.Node)) {
 	newlines := newlinesOf(data)
 	x := &indexer{lineOf: func(offset uint32) int { return 1 + sort.SearchInts(newlines, int(offset)) }}
@@ -175,8 +177,8 @@ func (x *indexer) value(p *position, v *unstable.Node, line int) {
 	}
 }
 
-// line returns the line of the key at path, or of the nearest one above it; 0 when the
-// file says nothing of it. A last part "[n]" is an array's element.
+// line returns the line of the key at path, or of the nearest key above it; 0 if the file has
+// neither. A last part "[n]" is an element of an array.
 func (d *document) line(path []string) int {
 	p := d.at
 	for _, name := range path {
@@ -192,7 +194,7 @@ func (d *document) line(path []string) int {
 	return p.line
 }
 
-// index is the part of a path that stands for an array's nth element.
+// index returns the part of a path for the nth element of an array.
 func index(n int) string { return "[" + strconv.Itoa(n) + "]" }
 
 func element(part string) (int, bool) {
@@ -203,7 +205,7 @@ func element(part string) (int, bool) {
 	return n, err == nil && n >= 0
 }
 
-// dotted writes a path as it would be written in the file.
+// dotted writes a path as TOML does.
 func dotted(path []string) string {
 	var b strings.Builder
 	for i, part := range path {

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -23,7 +22,7 @@ var bad = []struct {
 		`FILE:2: got unexpected character U+00E2 'â' at start of value, want a TOML file (write " instead of typographic quotes)`,
 	}},
 	{"no quotes", "[service.a]\ncommand = app serve\n", []string{
-		`FILE:2: got unexpected character U+0061 'a' at start of value, want a TOML file (text needs quotes: command = "…")`,
+		`FILE:2: got unexpected character U+0061 'a' at start of value, want a TOML file (put text in quotes: command = "…")`,
 	}},
 	{"YAML", "service:\n  a:\n", []string{
 		`FILE:1: got expected '=' after key, want a TOML file (write KEY = "VALUE")`,
@@ -32,12 +31,11 @@ var bad = []struct {
 		`FILE:2: got invalid hexadecimal digit in unicode escape sequence, want a TOML file (between " a backslash is written \\; between ' it is one)`,
 	}},
 	{"key of another table", "port = 1\n[service.a]\ncommand = \"app\"\nport = 2\n[settings]\nidle_timeout = 1\n", []string{
-		`FILE:1: port: got an unknown key (did you mean settings.port?), want one of cluster, instances, routing, service, settings`,
-		`FILE:4: service.a.port: got an unknown key (did you mean "command" with {port}? A program is told its port), want one of SERVICE`,
-		`FILE:6: settings.idle_timeout: got an unknown key (did you mean service.NAME.idle_timeout?), want one of SETTINGS`,
+		`FILE:1: port: got an unknown key, want one of backup, cluster, instances, routing, service, settings (put it below [settings] for the port of ten itself, or below [service.NAME] for a program that needs a fixed port)`,
+		`FILE:6: settings.idle_timeout: got an unknown key (did you mean service.NAME.idle_timeout?), want a key such as tls_names, tls_port or data_dir`,
 	}},
 	{"unclosed text", "[service.a]\ncommand = \"app\n", []string{
-		`FILE:2: got basic strings cannot have new lines, want a TOML file`,
+		`FILE:2: got basic strings cannot have new lines, want a TOML file (close the text with ")`,
 	}},
 	{"key twice", "[service.a]\ncommand = \"app\"\ncommand = \"app\"\n", []string{
 		`FILE:3: service.a.command: got key command is already defined, want a TOML file (line 2 has it already: put both together there)`,
@@ -46,10 +44,10 @@ var bad = []struct {
 		`FILE:3: service.a: got table a already exists, want a TOML file (line 1 has it already: put both together there)`,
 	}},
 	{"not UTF-8", "[service.a]\ncommand = \"\xff\"\n", []string{
-		`FILE:2: got invalid UTF-8 character in basic string, want a TOML file`,
+		`FILE:2: got invalid UTF-8 character in basic string, want a TOML file (save the file as UTF-8)`,
 	}},
 	{"unknown table", "[setings]\nport = 1\n", []string{
-		`FILE:1: setings: got an unknown key (did you mean "settings"?), want one of cluster, instances, routing, service, settings`,
+		`FILE:1: setings: got an unknown key (did you mean "settings"?), want one of backup, cluster, instances, routing, service, settings`,
 	}},
 	{"unknown keys", `
 [settings]
@@ -64,10 +62,10 @@ command = "app"
 [routing]
 defualt = "a"
 `, []string{
-		`FILE:4: settings.prot: got an unknown key (did you mean "port"?), want one of SETTINGS`,
-		`FILE:5: settings.zzz: got an unknown key, want one of SETTINGS`,
+		`FILE:4: settings.prot: got an unknown key (did you mean "port"?), want a key such as port, bind or tls`,
+		`FILE:5: settings.zzz: got an unknown key, want a key such as tls, bind or port`,
 		`FILE:7: settings.tls.acme_mail: got an unknown key (did you mean "acme_email"?), want one of acme_email, domain, enabled, staging`,
-		`FILE:9: service.a.comand: got an unknown key (did you mean "command"?), want one of SERVICE`,
+		`FILE:9: service.a.comand: got an unknown key (did you mean "command"?), want a key such as command, build or env`,
 		`FILE:12: routing.defualt: got an unknown key (did you mean "default"?), want one of default, path, subdomain`,
 	}},
 	{"TLS port", `
@@ -332,7 +330,7 @@ e = ["x", "y"]
 		`FILE:10: service.c.socket: got "/run/{name}.sock" for 2 instances, want a socket for each instance (put {id} into it)`,
 	}},
 	{"CRLF and inline", "[service.a]\r\ncommand = \"app\"\r\n\r\nidle = 5\r\n", []string{
-		`FILE:4: service.a.idle: got an unknown key, want one of SERVICE`,
+		`FILE:4: service.a.idle: got an unknown key, want a key such as idle_timeout, bundle or args`,
 	}},
 }
 
@@ -344,11 +342,7 @@ func TestBadFiles(t *testing.T) {
 			if err == nil {
 				t.Fatal("accepted")
 			}
-			list := func(names []string) string { return strings.Join(slices.Sorted(slices.Values(names)), ", ") }
-			got := strings.NewReplacer(
-				filepath.Join(dir, fileName), "FILE", dir, "DIR",
-				list(firstParts("", names(serviceKeys))), "SERVICE", list(firstParts("", names(settingKeys))), "SETTINGS",
-			).Replace(err.Error())
+			got := strings.NewReplacer(filepath.Join(dir, fileName), "FILE", dir, "DIR").Replace(err.Error())
 			if want := strings.Join(tc.want, "\n"); got != want {
 				t.Errorf("got\n%s\nwant\n%s", got, want)
 			}
@@ -438,23 +432,13 @@ func TestProblemJSON(t *testing.T) {
 	}
 }
 
-func TestDistance(t *testing.T) {
-	for _, tc := range []struct {
-		a, b string
-		want int
-	}{{"", "abc", 3}, {"abc", "", 3}, {"abc", "abc", 0}, {"abc", "acb", 1}, {"prot", "port", 1}, {"comand", "command", 1}, {"kitten", "sitting", 3}} {
-		if got := distance(tc.a, tc.b); got != tc.want {
-			t.Errorf("distance(%q, %q) = %d, want %d", tc.a, tc.b, got, tc.want)
-		}
-	}
-}
-
 // Whatever the bytes: no panic, and what loads can be rendered and loads again.
 func FuzzLoad(f *testing.F) {
 	for _, tc := range bad {
 		f.Add([]byte(tc.file))
 	}
 	f.Add([]byte(full))
+	f.Add([]byte(deployed))
 	f.Add(Sample("x", "app", nil))
 	dir := write(f, map[string]string{"bin/app*": "", "sub/x": ""})
 	file := filepath.Join(dir, "t.toml")

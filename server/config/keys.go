@@ -8,9 +8,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// ownTables are the tables of what ten itself is told. Each of their keys is also a
-// variable: settings.tls.domain is TENEMENT_TLS_DOMAIN, cluster.join is TENEMENT_JOIN. No
-// two have a key of one name.
+// ownTables are the tables about ten itself. Each of their keys is also a variable:
+// settings.tls.domain is TENEMENT_TLS_DOMAIN, cluster.join is TENEMENT_JOIN. So no two tables have
+// a key of the same name.
 var ownTables = []ownTable{{"settings", settingKeys}, {"cluster", clusterKeys}}
 
 type ownTable struct {
@@ -40,14 +40,14 @@ var clusterKeys = []key[Config]{
 	count("peer_port", "port for the other servers; 0: any free one", 0, 65535, func(c *Config) *int { return &c.Cluster.PeerPort }),
 	count("gossip_port", "port, TCP and UDP, on which servers find each other; 0: any free one", 0, 65535, func(c *Config) *int { return &c.Cluster.GossipPort }),
 	text("advertise", "address at which other servers reach this one; \"\": bind, or the first that is not loopback", func(c *Config) *string { return &c.Cluster.Advertise }),
-	truth("vote", "this server may be given a vote; of those that may, the leader gives it to up to five", func(c *Config) *bool { return &c.Cluster.Vote }),
+	truth("vote", "this server may be given a vote; the leader gives votes to at most five servers", func(c *Config) *bool { return &c.Cluster.Vote }),
 	text("region", "where this server is, for placement; votes are given in the leader's region if that has three healthy servers", func(c *Config) *string { return &c.Cluster.Region }),
 	text("zone", "part of the region", func(c *Config) *string { return &c.Cluster.Zone }),
 	text("provider", "whose machine it is", func(c *Config) *string { return &c.Cluster.Provider }),
 	table("labels", "further properties, for placement", func(c *Config) *map[string]string { return &c.Cluster.Labels }),
-	count("memory_overcommit", "times its memory that the limits of the instances placed on it may add up to; 0: no bound", 0, 1000,
+	count("memory_overcommit", "the memory limits of its instances may add up to this many times its memory; 0: no bound", 0, 1000,
 		func(c *Config) *int { return &c.Cluster.MemoryOvercommit }),
-	count("cpu_overcommit", "times its processors, of 1024 cpu_shares each, likewise", 0, 1000, func(c *Config) *int { return &c.Cluster.CPUOvercommit }),
+	count("cpu_overcommit", "the cpu_shares of its instances may add up to this many times 1024 for each processor; 0: no bound", 0, 1000, func(c *Config) *int { return &c.Cluster.CPUOvercommit }),
 }
 
 // settingKeys are the keys of [settings].
@@ -60,16 +60,17 @@ var settingKeys = []key[Config]{
 	list("tls_names", "further names and addresses of that certificate", func(c *Config) *[]string { return &c.TLSNames }),
 	word("domain", "the root domain: instances are {id}.{service}.{domain}", func(c *Config) *string { return &c.Domain }).
 		wants(`a host name such as "example.com"`),
-	list("trusted_proxies", "addresses and networks of proxies in front, which are believed who asks and by which scheme", func(c *Config) *[]string { return &c.TrustedProxies }),
-	truth("close_metadata", "keep instances that have users of their own from the address at which a cloud tells this machine secrets; 'ten install' sets it", func(c *Config) *bool { return &c.CloseMetadata }),
+	list("trusted_proxies", "addresses and networks of proxies in front; ten believes what they say of a visitor's address and scheme", func(c *Config) *[]string { return &c.TrustedProxies }),
+	truth("close_metadata", "block the cloud's metadata address for instances that have users of their own; 'ten install' sets it", func(c *Config) *bool { return &c.CloseMetadata }),
+	truth("metrics_public", "answer /metrics without a token, as the original tenement did; the metrics name services and instances", func(c *Config) *bool { return &c.MetricsPublic }),
 	duration("health_check_interval", "seconds between health checks, unless a service says otherwise", time.Second, time.Millisecond,
 		func(c *Config) *api.Duration { return &c.Defaults.HealthInterval }).in("health_interval"),
-	restarts("max_restarts", "that many restarts within restart_window, one more and an instance has failed",
+	restarts("max_restarts", "restarts allowed within restart_window; after one more the instance has failed",
 		func(c *Config) *int { return &c.Defaults.MaxRestarts }),
 	duration("restart_window", "seconds that max_restarts counts within", time.Second, time.Millisecond, func(c *Config) *api.Duration { return &c.Defaults.RestartWindow }),
-	duration("backoff_base_ms", "pause before the first restart, doubled for each further one", time.Millisecond, time.Millisecond,
+	duration("backoff_base_ms", "pause before the first restart, doubled for each further one; 0: restart at once", time.Millisecond, 0,
 		func(c *Config) *api.Duration { return &c.Defaults.BackoffBase }).in("backoff_base"),
-	duration("backoff_max_ms", "the longest pause", time.Millisecond, time.Millisecond,
+	duration("backoff_max_ms", "the longest pause", time.Millisecond, 0,
 		func(c *Config) *api.Duration { return &c.Defaults.BackoffMax }).in("backoff_max"),
 	count("max_concurrent_starts", "programs that start at one time; 0: by the number of cores", 0, 10_000,
 		func(c *Config) *int { return &c.MaxConcurrentStarts }),
@@ -78,6 +79,7 @@ var settingKeys = []key[Config]{
 	duration("log_max_age", "seconds that the output of instances is kept", time.Second, time.Second,
 		func(c *Config) *api.Duration { return &c.LogMaxAge }),
 	size("log_max_size", "room for the output of instances; the oldest goes first", api.MiB, func(c *Config) *api.Size { return &c.LogMaxSize }),
+	size("store_max_size", "room for pushed bundles, compressed; a push beyond it is refused", api.MiB, func(c *Config) *api.Size { return &c.StoreMaxSize }),
 	truth("tls.enabled", "serve HTTPS with certificates of its own; this version refuses it", func(c *Config) *bool { return &c.TLS.Enabled }),
 	text("tls.acme_email", "contact for the certificate authority", func(c *Config) *string { return &c.TLS.ACMEEmail }),
 	text("tls.domain", "domain of the certificates", func(c *Config) *string { return &c.TLS.Domain }),
@@ -93,42 +95,52 @@ var serviceKeys = []key[api.Service]{
 		func(s *api.Service) *string { return &s.Workdir }),
 	table("env", "environment; {name} {id} {data_dir} {port} {socket} are replaced",
 		func(s *api.Service) *map[string]string { return &s.Env }),
-	list("secret_env", "names in env whose values only the programs are told: no answer of the API, and so no state of Terraform, has them",
+	list("secret_env", "names in env whose values only the programs see; the API's answers and Terraform's state leave them out",
 		func(s *api.Service) *[]string { return &s.SecretEnv }),
+	text("bundle", "the files that it runs from, as 'ten push' prints their digest; without the key it keeps what was deployed",
+		func(s *api.Service) *string { return &s.Bundle }).wants(api.WantDigest + `, or "none"`),
+	text("build", "shell line that one server runs in a new bundle, before any program starts from it", func(s *api.Service) *string { return &s.Build }),
+	text("migrate", "shell line that adapts an instance's data before a new revision starts on them", func(s *api.Service) *string { return &s.Migrate }),
 	text("socket", "unix socket that the program listens on instead of $PORT, relative to the instance's data",
 		func(s *api.Service) *string { return &s.Socket }),
+	count("port", "a fixed $PORT, for a program whose clients connect to it directly; a server then holds one instance; 0: a free port at each start", 0, 65535,
+		func(s *api.Service) *int { return &s.Port }),
 	text("health", "HTTP path whose 200 means healthy", func(s *api.Service) *string { return &s.Health }),
 	seconds("health_interval", "seconds between health checks", time.Millisecond, func(s *api.Service) *api.Duration { return &s.HealthInterval }),
 	isolation("isolation", "how it is set apart, or a list of levels of which the first that works is used; 'ten doctor' shows what does"),
 	list("mounts", "further paths that it sees, as SOURCE[:TARGET][:ro|:rw], both absolute; ro: to read only", func(s *api.Service) *[]api.Mount { return &s.Mounts }),
+	list("writable", "folders below workdir that hold data; each instance gets its own in its data directory, filled once from workdir",
+		func(s *api.Service) *[]string { return &s.Writable }),
 	network("network", "the node's, or none: then it is reached through $SOCKET_PATH only"),
 	seconds("idle_timeout", "sleep after that many seconds without a request; 0: never", 0,
 		func(s *api.Service) *api.Duration { return &s.IdleTimeout }),
-	seconds("startup_timeout", "seconds until first healthy", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StartupTimeout }),
+	seconds("startup_timeout", "seconds that the program may take until it accepts connections", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StartupTimeout }),
 	seconds("request_timeout", "seconds to the first byte of an answer", time.Millisecond, func(s *api.Service) *api.Duration { return &s.RequestTimeout }),
 	seconds("stop_timeout", "seconds between SIGTERM and SIGKILL", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StopTimeout }),
 	word("restart", "when it is started again", func(s *api.Service) *api.RestartPolicy { return &s.Restart }).
 		wants(oneOf(api.RestartPolicies())),
 	restarts("max_restarts", "as in [settings]", func(s *api.Service) *int { return &s.MaxRestarts }),
 	seconds("restart_window", "as in [settings]", time.Millisecond, func(s *api.Service) *api.Duration { return &s.RestartWindow }),
-	duration("backoff_base_ms", "as in [settings]", time.Millisecond, time.Millisecond,
+	duration("backoff_base_ms", "as in [settings]", time.Millisecond, 0,
 		func(s *api.Service) *api.Duration { return &s.BackoffBase }).in("backoff_base"),
-	duration("backoff_max_ms", "as in [settings]", time.Millisecond, time.Millisecond,
+	duration("backoff_max_ms", "as in [settings]", time.Millisecond, 0,
 		func(s *api.Service) *api.Duration { return &s.BackoffMax }).in("backoff_max"),
 	mebibytes("memory_limit_mb", "most memory, in MiB; 0: no bound", func(s *api.Service) *api.Size { return &s.MemoryLimit }).in("memory_limit"),
-	count("cpu_shares", "share of the CPU when that is short, 100 being usual; 0: unset", 0, 10_000, func(s *api.Service) *int { return &s.CPUShares }),
+	count("cpu_shares", "its weight when instances compete for the CPU; 0: it weighs 100, and placement reserves nothing for it", 0, 10_000, func(s *api.Service) *int { return &s.CPUShares }),
 	count("cpu_limit", "most CPU, in percent of one; 0: no bound", 0, 409_600, func(s *api.Service) *int { return &s.CPULimit }),
 	count("pids_limit", "most processes and threads; 0: 512, and no bound for \"process\"", 0, 4<<20, func(s *api.Service) *int { return &s.PidsLimit }),
-	mebibytes("io_limit_mb", "most to read, and to write, from and to the disk a second, in MiB; 0: no bound", func(s *api.Service) *api.Size { return &s.IOLimit }).in("io_limit"),
+	mebibytes("io_limit_mb", "MiB that it may read from the disk a second, and as many to write; 0: no bound", func(s *api.Service) *api.Size { return &s.IOLimit }).in("io_limit"),
 	mebibytes("storage_quota_mb", "room for its data, in MiB; 0: no bound", func(s *api.Service) *api.Size { return &s.StorageQuota }).in("storage_quota"),
 	truth("storage_quota_soft", "storage_quota_mb is measured and reported only", func(s *api.Service) *bool { return &s.StorageQuotaSoft }),
 	persist("storage_persist", "keep its data when somebody stops or removes it; falling asleep never removes any"),
+	count("storage_replicas", "other servers that keep a replica of each instance's data", 0, api.MaxStorageReplicas, func(s *api.Service) *int { return &s.StorageReplicas }),
+	replicateEvery("storage_replicate_every", "seconds between two replicas of an instance that is awake"),
 	text("kernel", "microVM: kernel image", func(s *api.Service) *string { return &s.Kernel }),
 	text("rootfs", "what it sees as /: a directory, for a microVM an image; \"\": the node's system directories", func(s *api.Service) *string { return &s.Rootfs }),
 	mebibytes("memory_mb", "microVM: memory, in MiB", func(s *api.Service) *api.Size { return &s.Memory }).in("memory"),
 	count("vcpus", "microVM: processors", 0, 256, func(s *api.Service) *int { return &s.VCPUs }),
 	count("vsock_port", "microVM: vsock port that the program listens on", 0, 65535, func(s *api.Service) *int { return &s.VsockPort }),
-	rule(word("strategy", `of the nodes that could take an instance, the emptiest ("spread") or the fullest ("binpack") does`,
+	rule(word("strategy", `an instance goes to the emptiest ("spread") or the fullest ("binpack") node that can take it`,
 		func(r *api.PlacementRules) *api.Strategy { return &r.Strategy }).wants(oneOf([]api.Strategy{api.StrategySpread, api.StrategyBinpack}))),
 	rule(word("spread_by", "what its instances are spread over", func(r *api.PlacementRules) *api.SpreadBy { return &r.SpreadBy }).
 		wants(oneOf([]api.SpreadBy{api.SpreadByNode, api.SpreadByZone, api.SpreadByRegion}))),
@@ -136,9 +148,20 @@ var serviceKeys = []key[api.Service]{
 	rule(list("anti_affinity", "services with which it never shares a node; its own name: one instance a node",
 		func(r *api.PlacementRules) *[]string { return &r.AntiAffinity })),
 	rule(affinities("affinities", "conditions that make a node better, 1 to 100, or worse, -100 to -1")),
-	onDisconnect("on_disconnect", "what becomes of an instance whose node is cut off: started elsewhere if it has no data, started elsewhere without its data, left alone, or stopped there and then as `replace`"),
+	onDisconnect("on_disconnect", "what becomes of an instance whose node is cut off: started elsewhere if it has a replica or no data, started elsewhere without its data, left alone, or stopped there and then as `replace`"),
 	truth("spawn_on_request", "a request for an unknown id creates that instance", func(s *api.Service) *bool { return &s.SpawnOnRequest }),
 	count("max_instances", "most instances", 1, 1_000_000, func(s *api.Service) *int { return &s.MaxInstances }),
+	rolloutRule(duration("trial", "seconds that each step of a rollout must stay healthy", time.Second, 0,
+		func(r *api.RolloutRules) *api.Duration { return filled(&r.Trial) })),
+	rolloutRule(duration("timeout", "seconds for fetching the bundle, and for an instance's snapshot and migration", time.Second, time.Second,
+		func(r *api.RolloutRules) *api.Duration { return &r.Timeout })),
+	rolloutRule(truth("lazy", "sleeping instances get a new revision at their next wake, untried", func(r *api.RolloutRules) *bool { return &r.Lazy })),
+	rolloutRule(count("guard", "go back when the share of 5xx answers is that many points above the old revision's; 0: never", 0, 100,
+		func(r *api.RolloutRules) *int { return filled(&r.Guard) })),
+	rolloutRule(count("guard_requests", "requests that the new revision answers before the guard judges", 1, 1_000_000_000,
+		func(r *api.RolloutRules) *int { return &r.GuardRequests })),
+	namedTables(jobsTable, "commands that run by a schedule or by hand, see below"),
+	namedTables(instanceTable, "variables and limits of single instances, see below"),
 }
 
 // routingKeys are the keys of [routing].
@@ -160,6 +183,13 @@ func rule(k key[api.PlacementRules]) key[api.Service] {
 		},
 		get: func(s *api.Service) any { return k.get(s.Placement.WithDefaults()) },
 	}
+}
+
+func replicateEvery(name, doc string) key[api.Service] {
+	k := seconds(name, doc, time.Second, func(s *api.Service) *api.Duration { return &s.StorageReplicateEvery })
+	get := k.get
+	k.get = func(s *api.Service) any { return get(&api.Service{StorageReplicateEvery: s.ReplicateEvery()}) }
+	return k
 }
 
 func onDisconnect(name, doc string) key[api.Service] {
@@ -201,36 +231,23 @@ func network(name, doc string) key[api.Service] {
 }
 
 func constraints(name, doc string) key[api.PlacementRules] {
-	return key[api.PlacementRules]{
-		name: name, doc: doc,
-		want: `a list of conditions such as "zone = eu-1|eu-2", "provider != acme", "label.gpu" or "!label.old"`,
-		set: func(r *api.PlacementRules, v any) bool {
-			items, ok := v.([]any)
-			r.Constraints = nil
-			for _, item := range items {
-				text, isText := item.(string)
-				ok = ok && isText
-				r.Constraints = append(r.Constraints, constraint(text))
-			}
-			return ok
-		},
-		get: func(r *api.PlacementRules) any {
-			out := make([]string, len(r.Constraints))
-			for i, c := range r.Constraints {
-				out[i] = string(c)
-			}
-			return out
-		},
+	k := list(name, doc, func(r *api.PlacementRules) *[]api.Constraint { return &r.Constraints }).
+		wants(`a list of conditions such as "zone = eu-1|eu-2", "provider != acme", "label.gpu" or "!label.old"`)
+	set := k.set
+	k.set = func(r *api.PlacementRules, v any) bool {
+		ok := set(r, v)
+		for i, c := range r.Constraints {
+			r.Constraints[i] = constraint(string(c))
+		}
+		return ok
 	}
+	return k
 }
 
-// constraint returns the canonical form of a condition, or the text itself for
-// Validate to report.
-func constraint(text string) api.Constraint {
-	c, err := api.ParseConstraint(text)
-	if err != nil {
-		return api.Constraint(text)
-	}
+// constraint returns the canonical form of a condition. It leaves an invalid text for Validate to
+// report.
+func constraint(text string) (c api.Constraint) {
+	_ = c.UnmarshalText([]byte(text)) // it takes any text
 	return c
 }
 
@@ -264,7 +281,7 @@ func seconds(name, doc string, least time.Duration, at func(*api.Service) *api.D
 	return duration(name, doc, time.Second, least, at)
 }
 
-// restarts is a count whose 0 is meant: api has -1 for that, since there 0 is unset.
+// restarts is a count in which 0 means none. In api 0 is unset, and -1 means none.
 func restarts[T any](name, doc string, at func(*T) *int) key[T] {
 	k := count(name, doc, 0, 1000, at)
 	set := k.set
@@ -280,11 +297,8 @@ func restarts[T any](name, doc string, at func(*T) *int) key[T] {
 }
 
 func persist(name, doc string) key[api.Service] {
-	return key[api.Service]{
-		name: name, field: name, doc: doc, want: "true or false",
-		set: func(s *api.Service, v any) bool { b, ok := v.(bool); s.StoragePersist = &b; return ok },
-		get: func(s *api.Service) any { return s.Persist() },
-	}
+	read := func(v any) (*bool, bool) { b, ok := v.(bool); return &b, ok }
+	return valueAt(name, doc, "true or false", func(s *api.Service) **bool { return &s.StoragePersist }, read, func(b *bool) any { return b == nil || *b })
 }
 
 func oneOf[S ~string](all []S) string {

@@ -8,24 +8,29 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Parse reads a tenement.toml that is another machine's: its services and instances. It is
-// held against every rule but those that only that machine can tell: whether programs and
-// directories are there. Relative paths start from dir, the file's directory there; with
-// an empty dir they stay as they are. Its error is [Problems].
+// Parse reads the services and instances from the tenement.toml of another machine. It does not
+// check whether programs and directories exist: only that machine can tell. Relative paths start
+// from dir, the file's directory there. With an empty dir they stay relative. Its error is
+// [Problems].
 func Parse(data []byte, dir string) ([]*api.Service, []api.Ref, error) {
-	l := newLoader(Options{Root: true, Dir: "/"})
-	l.elsewhere = true
-	l.parse(fileName, data)
-	l.dir = dir
-	cfg, err := l.load()
+	cfg, err := ParseFile(data, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	return cfg.Services, cfg.Instances, nil
 }
 
-// moveTo makes the paths of a service start from the file's directory on another machine,
-// whose paths have slashes.
+// ParseFile is [Parse] for the whole file.
+func ParseFile(data []byte, dir string) (*Config, error) {
+	l := newLoader(Options{Root: true, Dir: "/"})
+	l.elsewhere = true
+	l.parse(fileName, data)
+	l.dir = dir
+	return l.load()
+}
+
+// moveTo makes the paths of a service start from the file's directory on another machine. Paths
+// there have slashes, whatever this system uses.
 func (l *loader) moveTo(at []string, s *api.Service) {
 	if l.dir != "" && !path.IsAbs(l.dir) {
 		l.add(at, quoted(l.dir), "an absolute path as the file's directory", "")

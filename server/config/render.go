@@ -3,6 +3,7 @@ package config
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,10 +20,16 @@ func (c *Config) Render() []byte {
 	}
 	for _, s := range c.Services {
 		renderTable(&b, []string{"service", s.Name}, serviceKeys, s)
+		for _, name := range sortedKeys(s.Jobs) {
+			renderTable(&b, []string{"service", s.Name, jobsTable, name}, jobKeys, new(s.Jobs[name]))
+		}
 	}
 	ids := make(map[string][]string)
 	for _, ref := range c.Instances {
 		ids[ref.Service] = append(ids[ref.Service], ref.ID)
+		if own := c.InstanceSettings[ref]; own != nil {
+			renderTable(&b, []string{"service", ref.Service, instanceTable, ref.ID}, instanceKeys, own)
+		}
 	}
 	if len(ids) > 0 {
 		header(&b, []string{"instances"})
@@ -33,20 +40,27 @@ func (c *Config) Render() []byte {
 	if r := &c.Routing; r.Default != "" || len(r.Subdomain) > 0 || len(r.Path) > 0 {
 		renderTable(&b, []string{"routing"}, routingKeys, r)
 	}
+	if c.Backup.To != "" {
+		renderTable(&b, []string{"backup"}, backupKeys, &c.Backup)
+	}
 	return b.Bytes()
 }
 
-// Redacted returns the configuration as it is shown: without the values of secret variables.
+// Redacted returns the configuration without the values of secret variables.
 func (c *Config) Redacted() *Config {
 	r := *c
 	r.Services = make([]*api.Service, len(c.Services))
 	for i, s := range c.Services {
 		r.Services[i] = s.Redacted()
 	}
+	r.InstanceSettings = maps.Clone(c.InstanceSettings)
+	for ref, own := range r.InstanceSettings {
+		r.InstanceSettings[ref] = own.Redacted()
+	}
 	return &r
 }
 
-// renderTable writes a table and then those below it.
+// renderTable writes a table and then the tables below it.
 func renderTable[T any](b *bytes.Buffer, path []string, keys []key[T], t *T) {
 	header(b, path)
 	below := func(k key[T]) bool { return strings.Contains(k.name, ".") || strings.HasPrefix(k.want, "a table") }
@@ -100,7 +114,7 @@ func assign(b *bytes.Buffer, name string, v any) {
 	fmt.Fprintf(b, "%s = %s\n", tomlKey(name), literal(v))
 }
 
-// literal writes a value that a key's get has returned as TOML.
+// literal returns the TOML of a value that a key's get has returned.
 func literal(v any) string {
 	switch v := v.(type) {
 	case string:
@@ -118,8 +132,8 @@ func literal(v any) string {
 	}
 }
 
-// tomlText writes a basic string: the only escapes that TOML shares with everybody are
-// those of four and eight hex digits.
+// tomlText returns a basic string. Of the escapes it uses \" and \\, and four hex digits for
+// control characters: all versions of TOML read these.
 func tomlText(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')

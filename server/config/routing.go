@@ -45,8 +45,8 @@ func validRoutePath(p string) bool {
 	return p != ".well-known/terraform.json" && !strings.ContainsAny(p, "*?# \x00") && !strings.Contains(p, "//")
 }
 
-// checkRoute reports a route to a service that is none; "" was reported as a wrong type,
-// or is no route.
+// checkRoute reports a route to a service that does not exist. An empty name is no route, or is
+// reported already.
 func (l *loader) checkRoute(at []string, service string) {
 	if service != "" && l.service(service) == nil {
 		l.add(at, quoted(service), "the name of a service", didYouMean(service, l.serviceNames()))

@@ -2,120 +2,82 @@ package config
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-const sampleHead = `# tenement.toml: what ten runs on this server. Relative paths start from this file's directory.
-# ten config shows everything that is in force.
+// Starter is a first tenement.toml, with one service and one instance.
+type Starter struct {
+	Name           string
+	Command        string // "": the service is an example in comments
+	Workdir        string
+	Port           int
+	Writable       []string
+	Env            map[string]string
+	StartupSeconds int  // 0: the default
+	StaysAwake     bool // its clients do not come through ten, so no request would wake it
+	Settings       map[string]any
+}
 
-[settings]
-`
-
-const sampleService = `
-# A service is a template; its instances are {id}.{service}.{domain}. One falls asleep after
-# idle_timeout seconds without a request, and the next request wakes it.
-`
-
-const sampleSpawn = `# With true a request for an id that does not exist yet creates that instance: handy for trying
-# things out, but then whoever invents host names starts programs.
-`
-
-const sampleEnv = `
-# [service.%s.env]
-# DATABASE = "{data_dir}/app.db"         # {name} {id} {data_dir} {port} {socket} are replaced
-
-# Instances that start with the server.
-[instances]
-`
-
-const sampleRouting = `
-# The root domain, and further hosts and paths.
-[routing]
-# default = "%[1]s"
-# subdomain = { www = "%[1]s" }
-# path = { docs = "%[1]s" }
-`
-
-// Sample returns a commented tenement.toml with one service of that name, which runs
-// the command. Without a command the service is commented out. The settings that are
-// given are set, all others commented out.
+// Sample returns a short tenement.toml with the given settings and one service, which runs the
+// command. Without a command the service is commented out.
 func Sample(name, command string, settings map[string]any) []byte {
+	return (&Starter{Name: name, Command: command, Settings: settings}).Text()
+}
+
+// Text returns the file.
+func (s *Starter) Text() []byte {
+	var b bytes.Buffer
+	b.WriteString("# 'ten config' shows every key; docs/configuration.md has examples.\n")
+	if len(s.Settings) > 0 {
+		header(&b, []string{"settings"})
+		for _, name := range sortedKeys(s.Settings) {
+			fmt.Fprintf(&b, "%s = %s\n", name, literal(s.Settings[name]))
+		}
+	}
+	b.WriteByte('\n')
+	for line := range strings.Lines(s.service()) {
+		if s.Command == "" && line != "\n" {
+			b.WriteString("# ")
+		}
+		b.WriteString(line)
+	}
+	return b.Bytes()
+}
+
+// service returns the tables of the service and its instance.
+func (s *Starter) service() string {
+	name := s.Name
 	if !api.ValidName(name) || api.ReservedName(name) {
 		name = "app"
 	}
-	s := sample{live: command != ""}
-	if !s.live {
-		command = "./server --port {port}"
+	var b bytes.Buffer
+	explain := func(key string, v any, why string) { fmt.Fprintf(&b, "%-25s # %s\n", key+" = "+literal(v), why) }
+	header(&b, []string{"service", name})
+	assign(&b, "command", cmp.Or(s.Command, "./server --port {port}"))
+	if s.Workdir != "" {
+		assign(&b, "workdir", s.Workdir)
 	}
-	s.b.WriteString(sampleHead)
-	c := newLoader(Options{Root: true}).cfg
-	for _, k := range settingKeys {
-		switch v, given := settings[k.name]; {
-		case given:
-			fmt.Fprintf(&s.b, "%-36s # %s\n", k.name+" = "+literal(v), k.doc)
-		case !strings.Contains(k.name, "."):
-			s.explain(k.name, k.doc, k.get(c))
-		}
+	for _, variable := range sortedKeys(s.Env) {
+		fmt.Fprintf(&b, "env.%s = %s\n", tomlKey(variable), literal(s.Env[variable]))
 	}
-	s.b.WriteString(sampleService)
-	s.line("[service." + name + "]")
-	s.line("command = " + tomlText(command))
-	s.line("idle_timeout = 300")
-	s.b.WriteString(sampleSpawn)
-	s.line("spawn_on_request = false")
-	service := api.Service{SpawnOnRequest: true}
-	service.SetDefaults()
-	for _, k := range serviceKeys {
-		if !inSample(k.name) {
-			continue
-		}
-		doc := k.doc
-		if strings.HasPrefix(k.want, "one of ") {
-			doc += ": " + k.want
-		}
-		s.explain(k.name, doc, k.get(&service))
+	if s.Port != 0 {
+		explain("port", s.Port, "a fixed port: one instance a server")
 	}
-	fmt.Fprintf(&s.b, sampleEnv, name)
-	s.line(name + ` = ["one"]`)
-	fmt.Fprintf(&s.b, sampleRouting, name)
-	return s.b.Bytes()
-}
-
-// sample is a tenement.toml under way.
-type sample struct {
-	b    bytes.Buffer
-	live bool // the service is not commented out
-}
-
-// line writes a line of the service.
-func (s *sample) line(text string) {
-	if !s.live {
-		text = "# " + text
+	if len(s.Writable) > 0 {
+		explain("writable", s.Writable, "each instance gets its own copy")
 	}
-	s.b.WriteString(text + "\n")
-}
-
-// explain writes a key at its default, commented out, with what it means.
-func (s *sample) explain(name, doc string, v any) {
-	if v == nil {
-		v = ""
+	if s.StartupSeconds != 0 {
+		explain("startup_timeout", s.StartupSeconds, "seconds until it must listen")
 	}
-	fmt.Fprintf(&s.b, "# %-34s # %s\n", name+" = "+literal(v), doc)
-}
-
-// inSample leaves out what the sample shows otherwise, and what needs an isolation
-// level of its own.
-func inSample(name string) bool {
-	if strings.HasPrefix(name, "placement.") || name == "on_disconnect" {
-		return false // for those who have several servers
+	if !s.StaysAwake {
+		explain("idle_timeout", 300, "seconds until it sleeps; a request wakes it")
 	}
-	switch name {
-	case "command", "args", "env", "idle_timeout", "spawn_on_request", "kernel", "rootfs", "memory_mb", "vcpus", "vsock_port":
-		return false
-	default:
-		return true
-	}
+	explain("spawn_on_request", false, "true: a request for a new id creates it")
+	header(&b, []string{"instances"})
+	assign(&b, name, []string{"one"})
+	return b.String()
 }

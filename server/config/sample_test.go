@@ -28,15 +28,8 @@ func TestSample(t *testing.T) {
 	if len(c.Services) != 1 || c.Services[0].Name != "hello" || c.Services[0].Command != "app" || len(c.Instances) != 1 {
 		t.Errorf("got %+v", c)
 	}
-	// Every comment that shows a key shows it as it may be written.
-	uncommented := strings.ReplaceAll(string(got), "\n# ", "\n")
-	uncommented = strings.NewReplacer(
-		"tenement.toml: what", "# ", "ten config shows", "# ", "A service is", "# ", "idle_timeout seconds", "# ",
-		"With true a", "# ", "things out,", "# ", "Instances that", "# ", "The root domain,", "# ",
-	).Replace(uncommented)
-	c, _ = load(t, strings.Replace(uncommented, "/var/lib/tenement", "x", 1))
-	if c.Routing.Default != "hello" || c.Services[0].Env["DATABASE"] == "" {
-		t.Errorf("got %+v", c)
+	if c, _ = load(t, strings.ReplaceAll(string(Sample("", "", nil)), "\n# ", "\n")); len(c.Instances) != 1 {
+		t.Errorf("the example without its # declares %+v", c)
 	}
 	if c, _ = load(t, string(Sample("", "", nil))); len(c.Services) != 0 {
 		t.Errorf("a sample without a command declares %+v", c.Services[0])

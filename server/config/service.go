@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,7 +13,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// defaultPath is where programs are looked for when there is no PATH.
+// defaultPath is the PATH of a server that has none.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 const wantName = "1 to 63 of a-z 0-9 _ -, the first a letter or digit"
@@ -33,8 +34,8 @@ func (l *loader) readServices() {
 	}
 }
 
-// readService reads one service. It returns it even if something is wrong, so that what
-// refers to it makes no problems of its own.
+// readService reads one service. It returns the service even if something is wrong with it, so that
+// references to it cause no further problems.
 func (l *loader) readService(at []string, values map[string]any) *api.Service {
 	s := &api.Service{Name: at[1], Source: api.SourceFile, SpawnOnRequest: true}
 	l.applyDefaults(s)
@@ -45,31 +46,43 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 		misspelt := slices.ContainsFunc(sortedKeys(values), func(name string) bool {
 			return didYouMean(name, []string{"command"}) != ""
 		})
-		if !misspelt { // which was reported
+		if !misspelt { // else it is reported already
 			l.add(at, "no command", "a program and its arguments", "")
 		}
-		s.Command = "x" // so that nothing more is said about it
+		s.Command = "x" // so that Validate does not report it again
 	}
+	l.readJobs(at, values, s)
+	l.readInstanceSettings(at, values, s)
 	sound := len(l.problems) == before
-	s.SetDefaults()
+	setDefaults(s)
+	for i, folder := range s.Writable {
+		s.Writable[i] = strings.TrimSuffix(strings.TrimPrefix(folder, "./"), "/") // as a shell completes it
+	}
 	fields, _ := s.Validate().(api.FieldErrors) //nolint:errorlint // Validate returns no other
 	for _, fe := range fields {
-		sound = l.addField(at, fe, given, values) && sound
+		if fe.Field != "secret_env" || !l.pushed { // the cluster may have the value
+			sound = l.addField(at, fe, given, values) && sound
+		}
 	}
 	switch {
-	case sound && l.elsewhere:
+	case !sound:
+		return s
+	case l.pushed:
+		l.intoBundle(at, s)
+	case api.ValidDigest(s.Bundle): // its paths are relative to the bundle
+	case l.elsewhere:
 		l.moveTo(at, s)
-	case sound:
+	default:
 		l.resolve(at, s)
-		if w := shellWarning(s); w != "" && !given["args"] {
-			l.notes = append(l.notes, dotted(at)+".command: "+w)
-		}
+	}
+	if w := shellWarning(s); w != "" && !given["args"] {
+		l.notes = append(l.notes, dotted(at)+".command: "+w)
 	}
 	return s
 }
 
-// addField reports what api's rules say about a service, at the key it came from. It
-// returns false when it has.
+// addField reports an error of api's Validate at the key that the value came from. It returns true
+// if the error is reported already.
 func (l *loader) addField(at []string, fe api.FieldError, given map[string]bool, values map[string]any) bool {
 	path := at
 	got := quoted(fe.Got)
@@ -90,6 +103,9 @@ func (l *loader) addField(at []string, fe api.FieldError, given map[string]bool,
 			return true // reported as a setting
 		}
 		path = append(slices.Clone(at), strings.Split(name, ".")...)
+		if field == jobsTable && entry != "" {
+			path = append(path, strings.Split(entry, ".")...)
+		}
 		if field == "env" && entry != "" {
 			path, got = append(path, entry), "a text with NUL bytes"
 		}
@@ -108,23 +124,23 @@ func isWritten(values map[string]any, name string) bool {
 	return ok && !deeper
 }
 
-// partner reports whether the field's rule depends on another that the service gives.
+// partner reports whether the rule of a field depends on another field that the service sets.
 func partner(field string, given map[string]bool) bool {
 	return field == "backoff_max" && given["backoff_base_ms"]
 }
 
-// resolve makes the paths of a service absolute and looks whether its program is there.
-// What holds a placeholder is left for the start.
+// resolve makes the paths of a service absolute and checks that its program exists. It does not
+// check paths with placeholders: they are replaced at the start.
 func (l *loader) resolve(at []string, s *api.Service) {
 	switch s.Isolation {
 	case api.IsolationFirecracker, api.IsolationQEMU:
-		// The program is within the machine's image.
+		// The program is in the machine's image.
 		s.Kernel, s.Rootfs = l.relative(s.Kernel), l.relative(s.Rootfs)
 		return
 	}
 	if s.Rootfs != "" && s.Isolation != api.IsolationProcess {
 		s.Rootfs = l.relative(s.Rootfs)
-		return // the program is within it
+		return // the program is in it
 	}
 	if s.Workdir == "" {
 		s.Workdir = l.dir
@@ -140,8 +156,22 @@ func (l *loader) resolve(at []string, s *api.Service) {
 
 func (l *loader) resolveCommand(at []string, s *api.Service) {
 	const want = "a program in PATH, or the path of one"
+	if name, _, variable := strings.Cut(s.Command, "="); variable && !strings.ContainsRune(name, filepath.Separator) {
+		if _, err := os.Stat(l.relative(s.Command)); err != nil {
+			l.miss(at, quoted(name+"=…"), want, shellHint(s.Command)) // the value may be a secret
+			return
+		}
+	}
 	if strings.ContainsRune(s.Command, filepath.Separator) {
+		inWorkdir := filepath.Join(s.Workdir, s.Command)
+		relative := !filepath.IsAbs(s.Command)
 		s.Command = l.relative(s.Command)
+		// The file's directory comes first: earlier versions looked only there.
+		if _, err := os.Lstat(s.Command); err != nil && relative {
+			if _, err := os.Lstat(inWorkdir); err == nil {
+				s.Command = inWorkdir
+			}
+		}
 		if hasPlaceholder(s.Command) {
 			return
 		}
@@ -162,7 +192,7 @@ func (l *loader) resolveCommand(at []string, s *api.Service) {
 	l.miss(at, quoted(s.Command)+", which is neither in PATH nor in "+l.dir, want, shellHint(s.Command))
 }
 
-// searchPath is the PATH that the service's programs will be looked for in.
+// searchPath returns the PATH in which the service's program is looked for.
 func (l *loader) searchPath(s *api.Service) string {
 	if p := s.Env["PATH"]; p != "" && !hasPlaceholder(p) {
 		return p
@@ -180,7 +210,7 @@ func inPath(command, searchPath string) bool {
 	})
 }
 
-// programTrouble says what keeps the file from being run, and what to do about it.
+// programTrouble says why a file can't be run, and what to do about it.
 func programTrouble(name string, isolation api.Isolation) (trouble, hint string) {
 	fi, err := os.Stat(name)
 	switch {
@@ -193,7 +223,7 @@ func programTrouble(name string, isolation api.Isolation) (trouble, hint string)
 	}
 }
 
-// fileTrouble says what is wrong with a path, given what Stat returned.
+// fileTrouble says what is wrong with a path, from the result of Stat.
 func fileTrouble(fi fs.FileInfo, err error) string {
 	pathErr, _ := errors.AsType[*fs.PathError](err)
 	switch {
@@ -230,7 +260,7 @@ func (l *loader) readInstances() {
 		at := append(slices.Clone(path), name)
 		service := l.service(name)
 		if service == nil {
-			l.add(at, quoted(name), "the name of a service", didYouMean(name, l.serviceNames()))
+			l.add(at, quoted(name), "the name of a service", cmp.Or(didYouMean(name, l.serviceNames()), elsewhere(at)))
 			continue
 		}
 		ids, ok := all[name].([]any)
@@ -279,12 +309,12 @@ func (l *loader) serviceNames() []string {
 	return out
 }
 
-// checkSockets reports instances that would listen on the same socket.
+// checkSockets reports instances with the same socket.
 func (l *loader) checkSockets() {
 	owner := make(map[string]string)
 	for _, s := range l.cfg.Services {
 		if !filepath.IsAbs(s.Socket) || strings.Contains(s.Socket, "{data_dir}") {
-			continue // below the instance's own data
+			continue // in the instance's own data directory
 		}
 		at := []string{"service", s.Name, "socket"}
 		socket := strings.ReplaceAll(filepath.Clean(s.Socket), "{name}", s.Name)

@@ -7,13 +7,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
-// readTable reads the keys below path out of values into t. seen is told of every key
-// whose value was taken.
+// readTable reads the keys below path from values into t. It calls seen for every key with a valid
+// value.
 func readTable[T any](l *loader, path []string, prefix string, values map[string]any, keys []key[T], t *T, seen func(name string)) {
 	for _, name := range sortedKeys(values) {
 		v := values[name]
@@ -27,8 +28,7 @@ func readTable[T any](l *loader, path []string, prefix string, values map[string
 			}
 			continue
 		}
-		below := below(prefix+name+".", keys)
-		if len(below) == 0 {
+		if !slices.ContainsFunc(keys, func(k key[T]) bool { return strings.HasPrefix(k.name, prefix+name+".") }) {
 			l.unknown(at, firstParts(prefix, names(keys)))
 			continue
 		}
@@ -40,8 +40,8 @@ func readTable[T any](l *loader, path []string, prefix string, values map[string
 	}
 }
 
-// badValue reports a value that a key does not allow; of a collection of texts, each
-// element that is none. Those of an environment may be secrets, and are not repeated.
+// badValue reports a value that a key does not allow. For a list or table of texts it reports each
+// element that is no text. It does not repeat the values of an environment: they may be secrets.
 func (l *loader) badValue(at []string, v any, want string) {
 	before, say := len(l.problems), shown
 	if at[len(at)-1] == "env" {
@@ -66,16 +66,6 @@ func (l *loader) badValue(at []string, v any, want string) {
 	}
 }
 
-func below[T any](prefix string, keys []key[T]) []key[T] {
-	var out []key[T]
-	for _, k := range keys {
-		if strings.HasPrefix(k.name, prefix) {
-			out = append(out, k)
-		}
-	}
-	return out
-}
-
 // firstParts returns what may stand after prefix, up to the next dot.
 func firstParts(prefix string, names []string) []string {
 	var out []string
@@ -90,7 +80,7 @@ func firstParts(prefix string, names []string) []string {
 	return out
 }
 
-// asTable returns the table at path; nil, reported, when something else is there.
+// asTable returns the table at path. It reports anything else and returns nil.
 func (l *loader) asTable(path []string, v any) map[string]any {
 	m, ok := v.(map[string]any)
 	if !ok && v != nil {
@@ -99,7 +89,7 @@ func (l *loader) asTable(path []string, v any) map[string]any {
 	return m
 }
 
-// readSettings reads what ten itself is told: the tables of ownTables, variables, flags.
+// readSettings reads the settings of ten itself: the tables of ownTables, variables and flags.
 func (l *loader) readSettings() {
 	for _, t := range ownTables {
 		path := []string{t.name}
@@ -115,8 +105,8 @@ func (l *loader) readSettings() {
 	}
 	flags := l.o.Flags.texts()
 	for _, k := range ownKeys {
-		if v, ok := l.env[variable(k.name)]; ok {
-			l.override(k, variable(k.name), v)
+		if v, from := l.getenv(variable(k.name)); v != "" {
+			l.override(k, from, v)
 		}
 		if f, ok := flags[k.name]; ok {
 			l.override(k, f.flag, f.text)
@@ -125,7 +115,7 @@ func (l *loader) readSettings() {
 	l.checkSettings()
 }
 
-// resolveSetting makes a setting that is a path absolute: from where it was written.
+// resolveSetting makes a path in a setting absolute. It starts from dir.
 func (l *loader) resolveSetting(dir, name string) {
 	for _, path := range []struct {
 		name string
@@ -191,7 +181,7 @@ func paired(text string) any {
 	return out
 }
 
-// addSetting reports a setting whose value broke a rule, wherever that came from.
+// addSetting reports a setting that breaks a rule, at the place of its value.
 func (l *loader) addSetting(setting, got, want, hint string) {
 	p := Problem{Key: tableOf(setting) + "." + setting, Got: got, Want: want, Hint: hint, setting: setting}
 	if o := l.from[setting]; o.name != "" {
@@ -221,10 +211,10 @@ func (l *loader) checkSettings() {
 		l.addSetting("domain", quoted(l.cfg.Domain), `a host name such as "example.com"`, "")
 	}
 	l.checkProxies()
-	// The defaults of services are held against api's rules by a service that has nothing else.
+	// A service with nothing but the defaults checks them by api's rules.
 	probe := api.Service{Name: "x", Command: "x"}
 	l.applyDefaults(&probe)
-	probe.SetDefaults()
+	setDefaults(&probe)
 	fields, _ := probe.Validate().(api.FieldErrors) //nolint:errorlint // Validate returns no other
 	for _, fe := range fields {
 		for _, k := range settingKeys {
@@ -235,7 +225,7 @@ func (l *loader) checkSettings() {
 	}
 }
 
-// checkProxies makes networks of addresses.
+// checkProxies checks trusted_proxies and turns addresses into networks.
 func (l *loader) checkProxies() {
 	var out []string
 	for _, given := range l.cfg.TrustedProxies {
@@ -258,6 +248,15 @@ func (l *loader) applyDefaults(s *api.Service) {
 	s.BackoffBase, s.BackoffMax = d.BackoffBase, d.BackoffMax
 }
 
+// setDefaults completes a service that has been through applyDefaults. A backoff of 0 means "at
+// once" in the file and "unset" in api, so it becomes the shortest pause, which never doubles.
+func setDefaults(s *api.Service) {
+	if s.BackoffBase == 0 || s.BackoffMax == 0 {
+		s.BackoffBase, s.BackoffMax = api.Duration(time.Millisecond), api.Duration(time.Millisecond)
+	}
+	s.SetDefaults()
+}
+
 // validDomain reports whether s is a DNS name: labels of letters, digits and inner hyphens.
 func validDomain(s string) bool {
 	if len(s) > 253 {
@@ -271,13 +270,14 @@ func validDomain(s string) bool {
 	return true
 }
 
-// otherVariables are those, after TENEMENT_, that mean something to other parts of ten.
+// otherVariables are the variables of other parts of ten, without TENEMENT_.
 var otherVariables = []string{
-	"CONFIG", "SERVER", "TOKEN", // the command line's
-	"SERVICE", "INSTANCE", "START", // those of a program that ten runs
+	"CONFIG", "SERVER", "ENDPOINTS", "TOKEN", "CA", // of the command line and the provider
+	"SERVICE", "INSTANCE", "START", // of the programs that ten runs
+	"HANDOVER", // of a server for its successor
 }
 
-// warnings names what has no effect though somebody may think it has.
+// warnings names settings that have no effect, and files with secrets that others can read.
 func (l *loader) warnings() []string {
 	out := l.notes
 	const prefix = "TENEMENT_"
@@ -305,7 +305,7 @@ func (l *loader) warnings() []string {
 	return append(out, l.exposed()...)
 }
 
-// exposed names files with secrets that every user of this machine may read or change.
+// exposed names files with secrets that every user of this machine can read or change.
 func (l *loader) exposed() []string {
 	if l.elsewhere {
 		return nil
@@ -323,8 +323,7 @@ func (l *loader) exposed() []string {
 				"the next release refuses such a file: chmod 600 %s", f.setting, f.name, f.name))
 		}
 	}
-	secrets := slices.ContainsFunc(l.cfg.Services, func(s *api.Service) bool { return len(s.SecretEnv) > 0 })
-	if secrets && open(l.cfg.File) {
+	if l.cfg.hasSecrets() && open(l.cfg.File) {
 		out = append(out, fmt.Sprintf("every user of this machine may read or change %s, which has secret variables: chmod 600 %s", l.cfg.File, l.cfg.File))
 	}
 	return out

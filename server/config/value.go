@@ -14,11 +14,11 @@ type key[T any] struct {
 	name string // below the table, dotted
 	doc  string // what it means, in a line
 	want string // what is allowed, in words
-	// set stores a decoded TOML value and reports whether it is one that is allowed.
+	// set stores a decoded TOML value and reports whether it is allowed.
 	set func(*T, any) bool
-	// get returns what set would take; nil when there is nothing to say.
+	// get returns the value as set takes it; nil if the key is better left out.
 	get func(*T) any
-	// field is the name that api's checks give the place.
+	// field is the name of the value in the errors of api's Validate.
 	field string
 }
 
@@ -34,18 +34,25 @@ func names[T any](keys []key[T]) []string {
 	return out
 }
 
+// valueAt is a key whose value has a place of its own. Read turns what TOML has into what the place
+// holds, and reports whether it is allowed; write turns it back.
+func valueAt[T, V any](name, doc, want string, at func(*T) *V, read func(any) (V, bool), write func(V) any) key[T] {
+	return key[T]{
+		name: name, field: name, doc: doc, want: want,
+		set: func(t *T, v any) (ok bool) { *at(t), ok = read(v); return ok },
+		get: func(t *T) any { return write(*at(t)) },
+	}
+}
+
 // text is a string that may be empty.
 func text[T any, S ~string](name, doc string, at func(*T) *S) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: "text in quotes",
-		set: func(t *T, v any) bool { s, ok := v.(string); *at(t) = S(s); return ok },
-		get: func(t *T) any {
-			if s := *at(t); s != "" {
-				return string(s)
-			}
+	read := func(v any) (S, bool) { s, ok := v.(string); return S(s), ok }
+	return valueAt(name, doc, "text in quotes", at, read, func(s S) any {
+		if s == "" {
 			return nil
-		},
-	}
+		}
+		return string(s)
+	})
 }
 
 // word is a string that may not be empty.
@@ -57,47 +64,34 @@ func word[T any, S ~string](name, doc string, at func(*T) *S) key[T] {
 }
 
 func truth[T any](name, doc string, at func(*T) *bool) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: "true or false",
-		set: func(t *T, v any) bool { b, ok := v.(bool); *at(t) = b; return ok },
-		get: func(t *T) any { return *at(t) },
-	}
+	read := func(v any) (bool, bool) { b, ok := v.(bool); return b, ok }
+	return valueAt(name, doc, "true or false", at, read, func(b bool) any { return b })
 }
 
 // count is a whole number from least to most.
 func count[T any](name, doc string, least, most int, at func(*T) *int) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: fmt.Sprintf("a whole number from %d to %d", least, most),
-		set: func(t *T, v any) bool {
-			n, ok := v.(int64)
-			if !ok || n < int64(least) || n > int64(most) {
-				return false
-			}
-			*at(t) = int(n)
-			return true
-		},
-		get: func(t *T) any { return *at(t) },
+	want := fmt.Sprintf("a whole number from %d to %d", least, most)
+	read := func(v any) (int, bool) {
+		n, ok := v.(int64)
+		return int(n), ok && int64(least) <= n && n <= int64(most)
 	}
+	return valueAt(name, doc, want, at, read, func(n int) any { return n })
 }
 
 // duration is a number of units or text such as "5m", at least least.
 func duration[T any](name, doc string, unit, least time.Duration, at func(*T) *api.Duration) key[T] {
 	units := map[time.Duration]string{time.Second: "seconds", time.Millisecond: "milliseconds"}[unit]
-	return key[T]{
-		name: name, field: name, doc: doc,
-		want: fmt.Sprintf(`a number of %s or text such as "90s" or "5m", %s or more`, units, api.Duration(least)),
-		set: func(t *T, v any) bool {
-			d, ok := toDuration(v, unit)
-			*at(t) = d
-			return ok && d >= api.Duration(least)
-		},
-		get: func(t *T) any {
-			if d := at(t).Std(); d%unit == 0 {
-				return int64(d / unit)
-			}
-			return at(t).String()
-		},
+	want := fmt.Sprintf(`a number of %s or text such as "90s" or "5m", %s or more`, units, api.Duration(least))
+	read := func(v any) (api.Duration, bool) {
+		d, ok := toDuration(v, unit)
+		return d, ok && d >= api.Duration(least)
 	}
+	return valueAt(name, doc, want, at, read, func(d api.Duration) any {
+		if d.Std()%unit == 0 {
+			return int64(d.Std() / unit)
+		}
+		return d.String()
+	})
 }
 
 func toDuration(v any, unit time.Duration) (api.Duration, bool) {
@@ -124,100 +118,83 @@ func toDuration(v any, unit time.Duration) (api.Duration, bool) {
 
 // mebibytes is a number of MiB.
 func mebibytes[T any](name, doc string, at func(*T) *api.Size) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: "a number of MiB, 0 or more",
-		set: func(t *T, v any) bool {
-			switch v := v.(type) {
-			case int64:
-				*at(t) = api.Size(v) * api.MiB
-				return v >= 0 && v <= math.MaxInt64/int64(api.MiB)
-			case float64:
-				*at(t) = api.Size(v * float64(api.MiB))
-				return v >= 0 && v < 1<<42
-			default:
-				return false
-			}
-		},
-		get: func(t *T) any {
-			if n := *at(t); n%api.MiB != 0 {
-				return float64(n) / float64(api.MiB)
-			}
-			return int64(*at(t) / api.MiB)
-		},
+	read := func(v any) (api.Size, bool) {
+		switch v := v.(type) {
+		case int64:
+			return api.Size(v) * api.MiB, v >= 0 && v <= math.MaxInt64/int64(api.MiB)
+		case float64:
+			return api.Size(v * float64(api.MiB)), v >= 0 && v < 1<<42
+		default:
+			return 0, false
+		}
 	}
+	return valueAt(name, doc, "a number of MiB, 0 or more", at, read, func(n api.Size) any {
+		if n%api.MiB != 0 {
+			return float64(n) / float64(api.MiB)
+		}
+		return int64(n / api.MiB)
+	})
 }
 
 // size is a number of bytes or text such as "512MiB", at least least.
 func size[T any](name, doc string, least api.Size, at func(*T) *api.Size) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: `text such as "512MiB" or "2GiB", or a number of bytes, ` + least.String() + ` or more`,
-		set: func(t *T, v any) bool {
-			switch v := v.(type) {
-			case int64:
-				*at(t) = api.Size(v)
-				return api.Size(v) >= least
-			case string:
-				n, err := api.ParseSize(v)
-				*at(t) = n
-				return err == nil && n >= least
-			default:
-				return false
-			}
-		},
-		get: func(t *T) any { return at(t).String() },
+	want := `text such as "512MiB" or "2GiB", or a number of bytes, ` + least.String() + ` or more`
+	read := func(v any) (api.Size, bool) {
+		switch v := v.(type) {
+		case int64:
+			return api.Size(v), api.Size(v) >= least
+		case string:
+			n, err := api.ParseSize(v)
+			return n, err == nil && n >= least
+		default:
+			return 0, false
+		}
 	}
+	return valueAt(name, doc, want, at, read, func(n api.Size) any { return n.String() })
 }
 
 // list is an array of strings.
 func list[T any, S ~string](name, doc string, at func(*T) *[]S) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: "a list of texts in quotes",
-		set: func(t *T, v any) bool {
-			items, ok := v.([]any)
-			out := make([]S, len(items))
-			for i, item := range items {
-				s, isText := item.(string)
-				ok = ok && isText
-				out[i] = S(s)
-			}
-			*at(t) = out
-			return ok
-		},
-		get: func(t *T) any {
-			out := make([]string, len(*at(t)))
-			for i, s := range *at(t) {
-				out[i] = string(s)
-			}
-			return out
-		},
+	read := func(v any) ([]S, bool) {
+		items, ok := v.([]any)
+		out := make([]S, len(items))
+		for i, item := range items {
+			s, isText := item.(string)
+			ok = ok && isText
+			out[i] = S(s)
+		}
+		return out, ok
 	}
+	return valueAt(name, doc, "a list of texts in quotes", at, read, func(all []S) any {
+		out := make([]string, len(all))
+		for i, s := range all {
+			out[i] = string(s)
+		}
+		return out
+	})
 }
 
 // table is a table of strings.
 func table[T any](name, doc string, at func(*T) *map[string]string) key[T] {
-	return key[T]{
-		name: name, field: name, doc: doc, want: "a table of texts in quotes",
-		set: func(t *T, v any) bool {
-			entries, ok := v.(map[string]any)
-			out := make(map[string]string, len(entries))
-			for name, entry := range entries {
-				s, isText := entry.(string)
-				ok = ok && isText
-				out[name] = s
-			}
-			*at(t) = out
-			return ok
-		},
-		get: func(t *T) any {
-			if m := *at(t); len(m) > 0 {
-				return m
-			}
-			return nil
-		},
+	read := func(v any) (map[string]string, bool) {
+		entries, ok := v.(map[string]any)
+		out := make(map[string]string, len(entries))
+		for name, entry := range entries {
+			s, isText := entry.(string)
+			ok = ok && isText
+			out[name] = s
+		}
+		return out, ok
 	}
+	return valueAt(name, doc, "a table of texts in quotes", at, read, func(m map[string]string) any {
+		if len(m) == 0 {
+			return nil
+		}
+		return m
+	})
 }
 
-// shown writes a decoded value as a message shows it: scalars as they are, the rest by kind.
+// shown returns a decoded value for a message: a scalar as it is, anything else by its kind.
 func shown(v any) string {
 	switch v := v.(type) {
 	case string:
@@ -235,7 +212,7 @@ func shown(v any) string {
 	}
 }
 
-// kindOf says what a decoded value is, and not which.
+// kindOf returns the kind of a decoded value, without the value.
 func kindOf(v any) string {
 	switch v.(type) {
 	case string:

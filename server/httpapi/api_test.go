@@ -289,12 +289,16 @@ func TestAudit(t *testing.T) {
 func TestAuditIsBounded(t *testing.T) {
 	f := newFixture(t)
 	long := "/api/services/" + strings.Repeat("x", 30_000)
+	begin := time.Now()
 	for range 2 * refusedBurst {
 		f.do(request("", "PUT", long, `{}`))
 		f.do(request("tenant alice", "DELETE", long, ""))
 	}
-	if log := f.audit.String(); len(log) > refusedBurst*(maxObject+300) || strings.Count(log, "\n") < refusedBurst {
-		t.Errorf("%d bytes in %d lines", len(log), strings.Count(log, "\n"))
+	log := f.audit.String()
+	lines := strings.Count(log, "\n")
+	most := refusedBurst + int(time.Since(begin).Seconds()*refusedRate)
+	if len(log) > lines*(maxObject+300) || lines < refusedBurst || lines > most {
+		t.Errorf("%d bytes in %d lines", len(log), lines)
 	}
 	f.audit.take()
 	f.admin(t, 200, "PUT", "/api/services/web", `{"command":"a"}`, nil)
@@ -302,7 +306,7 @@ func TestAuditIsBounded(t *testing.T) {
 		t.Errorf("an admin's change is not recorded: %s", log)
 	}
 	w := f.do(request("admin", "GET", "/metrics", ""))
-	if !strings.Contains(w.Body.String(), "tenement_api_unlogged_refusals_total 3") {
+	if !strings.Contains(w.Body.String(), fmt.Sprintf("tenement_api_unlogged_refusals_total %d\n", 4*refusedBurst-lines)) {
 		t.Error("what is left out is not counted")
 	}
 }

@@ -81,8 +81,8 @@ func (p *param) check(value string) (want string, ok bool) {
 // args are the parameters that a request gave, checked.
 type args map[string]string
 
-// parseArgs reads and checks a request's parameters. Those that the endpoint doesn't know
-// are refused: a misspelt filter that filters nothing is worse than an error.
+// parseArgs reads and checks a request's parameters. It refuses those that the endpoint doesn't
+// know: a misspelt filter that filters nothing is worse than an error.
 func parseArgs(r *http.Request, params []param) (args, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -117,7 +117,7 @@ func parseArgs(r *http.Request, params []param) (args, error) {
 		errs = append(errs, unknown(clip(name), "parameter", known))
 	}
 	if len(errs) == 0 {
-		errs = unkept(r, out)
+		errs = ignoredConditions(r, out)
 	}
 	if len(errs) > 0 {
 		return nil, errs
@@ -160,7 +160,7 @@ func parseFlag(s string) (v, ok bool) {
 
 func uintText(n uint64) string { return strconv.FormatUint(n, 10) }
 
-// clip shortens what came for an error message.
+// clip shortens input for an error message.
 func clip(s string) string { return clipTo(s, 80) }
 
 func clipTo(s string, most int) string {

@@ -19,13 +19,13 @@ import (
 
 const (
 	maxBody = 1 << 20
-	// bodyTimeout bounds how long a request's body may take to arrive. The deadline is the
-	// connection's, so it is the real clock's; a writer that has none has the whole body.
+	// bodyTimeout bounds how long a request's body may take to arrive. The connection enforces it
+	// by the real clock. A writer without deadlines, as in tests, has the whole body already.
 	bodyTimeout = 30 * time.Second
 )
 
-// readBody reads a request's JSON object into the struct that dst points to, which has
-// the fields.
+// readBody reads a request's JSON object into the struct that dst points to. Fields are those of
+// the struct.
 func readBody(w http.ResponseWriter, r *http.Request, dst any, fields []jsonField, optional bool) error {
 	data, err := readAll(w, r)
 	if err != nil {
@@ -58,9 +58,9 @@ func readAll(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	return data, nil
 }
 
-// decodeStrict reads one JSON object, and nothing after it, into the struct that dst
-// points to. Unlike encoding/json it reports every wrong field by its name, and refuses
-// unknown fields, fields given twice and names that differ in case.
+// decodeStrict reads one JSON object, with nothing after it, into the struct that dst points to.
+// Unlike encoding/json it reports every wrong field by name, and refuses unknown fields, repeated
+// fields and names in another case.
 func decodeStrict(data []byte, dst any, fields []jsonField) error {
 	if !json.Valid(data) {
 		var whole json.RawMessage
@@ -74,7 +74,7 @@ func decodeStrict(data []byte, dst any, fields []jsonField) error {
 		return &api.FieldError{Field: "body", Got: clip(string(object)), Want: "a JSON object"}
 	}
 	if wellNamed(object, fields) && json.Unmarshal(object, dst) == nil {
-		return nil
+		return checkSettings(object, dst)
 	}
 	return wrongFields(object, reflect.ValueOf(dst).Elem(), fields)
 }
@@ -92,8 +92,7 @@ func wellNamed(object []byte, fields []jsonField) bool {
 	return true
 }
 
-// wrongFields returns an error for each member of an object that can't become a field of
-// dst.
+// wrongFields returns an error for each member of an object that is no valid field of dst.
 func wrongFields(object []byte, dst reflect.Value, fields []jsonField) error {
 	var errs api.FieldErrors
 	seen := map[string]bool{}
@@ -104,6 +103,8 @@ func wrongFields(object []byte, dst reflect.Value, fields []jsonField) error {
 			errs = append(errs, unknown(clip(name), "field", namesOf(fields)))
 		case seen[name]:
 			errs = append(errs, api.FieldError{Field: name, Got: "given twice", Want: "once"})
+		case fields[i].ignored:
+			seen[name] = true
 		default:
 			seen[name] = true
 			f := dst.Field(fields[i].index)
@@ -135,20 +136,20 @@ func syntaxError(data []byte, err error) error {
 	}
 }
 
-// fieldError names the field that a value was meant for. The values of an environment
-// are secrets, and are not repeated.
+// fieldError is the error of a field's value. It leaves out the values of an environment, which are
+// secrets.
 func fieldError(name string, t reflect.Type, raw json.RawMessage, err error) api.FieldError {
 	got, want := clip(string(raw)), wantOf(t)
 	if fe, ok := errors.AsType[*api.FieldError](err); ok {
 		want = fe.Want
 	}
-	if name == "env" {
+	if name == "env" || name == "secret_env" || name == "secrets" || name == "settings" || name == "instances" {
 		got = "(hidden)"
 	}
 	return api.FieldError{Field: name, Got: got, Want: want}
 }
 
-// wantOf says in words what JSON a type takes.
+// wantOf describes the JSON that a type takes.
 func wantOf(t reflect.Type) string {
 	switch t {
 	case reflect.TypeFor[time.Time]():

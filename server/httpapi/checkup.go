@@ -1,8 +1,6 @@
 package httpapi
 
 import (
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"sync"
 	"time"
@@ -12,9 +10,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// checkup is how the cluster does. To find out takes a look at every instance, and anybody may
-// ask: so it is done once a second at most.
-type checkup struct {
+// healthCache holds the cluster's health for a second: to compute it takes a look at every
+// instance, and anybody may ask.
+type healthCache struct {
 	mu   sync.Mutex
 	at   time.Time
 	last api.ClusterHealth
@@ -30,34 +28,27 @@ func (s *Server) serveClusterHealth(c *call) error {
 	if err != nil {
 		return err
 	}
-	h := s.checkup.of(s)
-	if p.Role != api.RoleAdmin { // whose instance does badly is not for all to know
+	h := s.health.get(s)
+	if p.Role != api.RoleAdmin { // only admins may know which instances are unwell
 		h = api.ClusterHealth{Well: h.Well}
 	}
 	if h.Well {
 		return writeAnswer(c.w, http.StatusOK, h)
 	}
-	body, err := json.Marshal(struct {
+	return sendJSON(c.w, api.ProblemType, http.StatusServiceUnavailable, struct {
 		api.Problem
 		api.ClusterHealth
 	}{api.Errorf(api.CodeUnavailable, "something in the cluster is not well").Problem("Not well"), h})
-	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
-	}
-	c.w.Header().Set("Content-Type", api.ProblemType)
-	c.w.WriteHeader(http.StatusServiceUnavailable)
-	_, _ = c.w.Write(append(body, '\n')) // a client that left can't be told
-	return nil
 }
 
-// unwell is what an alert wants.
+// unwell is the metric to alert on.
 func (s *Server) unwell() prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tenement_cluster_unwell", Help: "What is not well in the cluster, as GET /health/cluster counts it.",
-	}, func() float64 { return float64(s.checkup.of(s).Unwell) })
+	}, func() float64 { return float64(s.health.get(s).Unwell) })
 }
 
-func (k *checkup) of(s *Server) api.ClusterHealth {
+func (k *healthCache) get(s *Server) api.ClusterHealth {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	now := s.cfg.Now()
@@ -71,9 +62,14 @@ func (k *checkup) of(s *Server) api.ClusterHealth {
 			h.Problems = append(h.Problems, *p)
 		}
 	}
+	for _, job := range s.cfg.Jobs.Jobs("") {
+		if p := job.Problem(); p != nil && len(h.Problems) < mostProblems {
+			h.Problems = append(h.Problems, *p)
+		}
+	}
 	h.Unwell = len(h.Problems)
 	for i := range s.cfg.Cluster.View().Instances("") {
-		one := s.fresh(i).Health()
+		one := s.current(i).Health()
 		if !one.Unwell() {
 			continue
 		}

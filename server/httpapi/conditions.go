@@ -20,21 +20,21 @@ func matchParam() []param {
 	return []param{{name: ifMatchHeader, in: inHeader, kind: kindETag, about: `change only this revision, as "N"; "0" creates only; * changes only what exists`}}
 }
 
-// createParams is for a PUT that may create what it names.
+// createParams is for a PUT that may create the object.
 func createParams() []param {
 	return append(matchParam(),
 		param{name: noneMatchHeader, in: inHeader, kind: kindEnum, enum: []string{"*"}, about: "create only, and change nothing that exists"},
 		param{name: keyHeader, in: inHeader, kind: kindKey, about: "of a request that creates only: made again under the same key, it answers with what it has created"})
 }
 
-// keyParam is for what may create by a body that says so.
+// keyParam is for a request whose body says whether it creates.
 func keyParam() []param {
 	return []param{{name: keyHeader, in: inHeader, kind: kindKey, about: "of what is created only, by an if_match of 0: made again under the same key, it answers with what it has created"}}
 }
 
-// unkept returns an error for each condition that a request makes and nobody would look at:
-// to go ahead all the same would overwrite what the client means to protect.
-func unkept(r *http.Request, known args) (errs api.FieldErrors) {
+// ignoredConditions returns an error for each condition of a request that its endpoint would
+// ignore: the request would overwrite what the client means to protect.
+func ignoredConditions(r *http.Request, known args) (errs api.FieldErrors) {
 	refuse := func(name, want string) {
 		if got := r.Header.Get(name); got != "" && !known.has(name) {
 			errs = append(errs, api.FieldError{Field: name, Got: clip(got), Want: want})
@@ -84,9 +84,9 @@ func validKey(s string) bool {
 // createKey returns the key of a request that creates only; "" if it has none.
 func (a args) createKey() string { return unquoted(a[keyHeader]) }
 
-// ifMatch returns the revision that a change is to find, 0 for none, nil if any will do;
-// current is the object's, 0 for one that does not exist yet. Whether what exists was made
-// by the same request the leader decides: here it may not be known yet.
+// ifMatch returns the revision that a change requires: 0 if the object must not exist, nil if any
+// will do. Current is the object's revision, 0 if it does not exist. With a key the leader decides
+// whether the same request has made the object: this node may not know yet.
 func (a args) ifMatch(current uint64, exists bool) (*uint64, error) {
 	revision, wildcard, _ := parseETag(a[ifMatchHeader]) // checked
 	matches, creates := a.has(ifMatchHeader), a.has(noneMatchHeader)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,18 +15,18 @@ import (
 )
 
 const (
-	// waitMargin is what a wait gets beyond the time-outs of the service, which end it
-	// with a better reason.
+	// waitMargin is how much longer than the service's time-outs a wait lasts: those end it with a
+	// better reason.
 	waitMargin = 5 * time.Second
-	// failureLines is how much of what a failed program printed its error quotes.
+	// failureLines is how many lines of a failed program's output the error quotes.
 	failureLines = 10
-	// logLag is how long what a program printed may take to show in its log.
+	// logLag is how long a program's output may take to reach its log.
 	logLag = 300 * time.Millisecond
 )
 
 // spawn creates an instance or sets it to running, and waits until it accepts connections.
 func (s *Server) spawn(c *call, req *api.SpawnRequest) (*api.Instance, error) {
-	if err := allOf(named("process", req.Process), named("id", req.ID)); err != nil {
+	if err := joinErrors(checkName("process", req.Process), checkName("id", req.ID)); err != nil {
 		return nil, err
 	}
 	ref := api.Ref{Service: req.Process, ID: req.ID}
@@ -34,7 +35,7 @@ func (s *Server) spawn(c *call, req *api.SpawnRequest) (*api.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, svc.StartupTimeout.Std()+waitMargin)
+	ctx, cancel := context.WithTimeout(c.ctx, startTime(svc))
 	defer cancel()
 	if req.Fresh {
 		if _, err := s.create(ctx, ref, api.DefaultWeight, true); err != nil {
@@ -48,14 +49,11 @@ func (s *Server) spawn(c *call, req *api.SpawnRequest) (*api.Instance, error) {
 // deploy runs a version of a service, waits until it is healthy, and gives it its weight
 // only then, so that a version that fails never meets weighted traffic.
 func (s *Server) deploy(c *call, req *api.DeployRequest) (*api.Instance, error) {
-	if err := allOf(named("process", req.Process), named("version", req.Version)); err != nil {
+	if err := joinErrors(checkName("process", req.Process), checkName("version", req.Version)); err != nil {
 		return nil, err
 	}
-	if err := checkWeight(req.Weight); err != nil {
+	if err := checkDeploy(req.Weight, req.Timeout); err != nil {
 		return nil, err
-	}
-	if req.Timeout < 0 || req.Timeout.Std() > maxWait {
-		return nil, &api.FieldError{Field: "timeout", Got: req.Timeout.String(), Want: "a duration up to 10m"}
 	}
 	ref := api.Ref{Service: req.Process, ID: req.Version}
 	c.object = ref.String()
@@ -63,26 +61,77 @@ func (s *Server) deploy(c *call, req *api.DeployRequest) (*api.Instance, error) 
 	if err != nil {
 		return nil, err
 	}
-	timeout := req.Timeout.Std()
-	if timeout == 0 {
-		timeout = svc.StartupTimeout.Std() + waitMargin
+	left, err := s.release(c, ref)
+	if err != nil {
+		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, timeout)
+	return s.runVersion(c, ref, svc, req.Timeout, weightAfter(c.view, ref, req.Weight), left)
+}
+
+func checkDeploy(weight *int, timeout api.Duration) error {
+	if err := checkWeight(weight); err != nil {
+		return err
+	}
+	if timeout < 0 || timeout.Std() > maxWait {
+		return &api.FieldError{Field: "timeout", Got: timeout.String(), Want: "a duration up to 10m"}
+	}
+	return nil
+}
+
+// startTime is how long a wait for the start of an instance lasts. Its server may have to fetch a
+// bundle or migrate its data first.
+func startTime(svc *api.Service) time.Duration {
+	d := svc.StartupTimeout.Std() + waitMargin
+	if svc.Bundle != "" || svc.Migrate != "" {
+		d += svc.RolloutRules.WithDefaults().Timeout.Std()
+	}
+	return d
+}
+
+// runVersion starts an instance, waits until it is healthy, and gives it its weight. If its revision
+// has just changed, switched tells the reports about the new one from those before.
+func (s *Server) runVersion(c *call, ref api.Ref, svc *api.Service, timeout api.Duration, weight int, switched func(seen uint64) bool) (*api.Instance, error) {
+	ctx, cancel := context.WithTimeout(c.ctx, cmp.Or(timeout.Std(), startTime(svc)))
 	defer cancel()
-	weight := weightAfter(c.view, ref, req.Weight)
-	if _, err = s.start(ctx, ref, 0); err == nil {
+	var err error
+	if switched != nil {
+		err = s.awaitSwitch(ctx, ref, switched)
+	}
+	if err == nil {
+		_, err = s.start(ctx, ref, 0)
+	}
+	if err == nil {
 		_, err = s.await(ctx, ref, healthy)
 	}
 	if err != nil {
 		return nil, s.explain(c, ref, err)
 	}
 	i, err := s.modify(c.ctx, ref, nil, func(i *api.Instance) { i.Weight = &weight })
-	return s.freshOf(i, err)
+	return s.currentOf(i, err)
 }
 
-// weightAfter is the weight that a deployed version ends up with: what was asked for,
-// else what it has, else everything for the service's first instance and nothing for any
-// other, whose traffic is moved with /api/route.
+// awaitSwitch waits until the reports of an instance are no longer about a program, or a failure, of
+// its former revision.
+func (s *Server) awaitSwitch(ctx context.Context, ref api.Ref, switched func(seen uint64) bool) error {
+	for {
+		view := s.cfg.Cluster.View()
+		i, ok := view.Instance(ref)
+		if !ok || !i.State().Live() && i.State() != api.StateFailed || switched(i.Observed.ServiceRevision) {
+			return nil
+		}
+		select {
+		case <-view.Changed():
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-s.closing.Done():
+			return errClosing
+		}
+	}
+}
+
+// weightAfter returns the weight that a deployed version gets: the one asked for, else the one it
+// has. A new version gets all traffic if it is the service's first instance, else none: /api/route
+// moves the traffic later.
 func weightAfter(view View, ref api.Ref, asked *int) int {
 	if asked != nil {
 		return *asked
@@ -96,10 +145,10 @@ func weightAfter(view View, ref api.Ref, asked *int) int {
 	return api.MaxWeight
 }
 
-// route moves weighted traffic: first the new version gets all, then the old one none, so
-// that there is always one that takes it.
+// route moves weighted traffic. The new version gets its weight before the old one loses its own,
+// so that one of them always takes requests.
 func (s *Server) route(c *call, req *api.RouteRequest) (*api.RouteResult, error) {
-	if err := allOf(named("process", req.Process), named("from", req.From), named("to", req.To)); err != nil {
+	if err := joinErrors(checkName("process", req.Process), checkName("from", req.From), checkName("to", req.To)); err != nil {
 		return nil, err
 	}
 	from, to := api.Ref{Service: req.Process, ID: req.From}, api.Ref{Service: req.Process, ID: req.To}
@@ -122,10 +171,10 @@ func (s *Server) route(c *call, req *api.RouteRequest) (*api.RouteResult, error)
 	}
 	all, nothing := api.MaxWeight, 0
 	var out api.RouteResult
-	if out.To, err = s.freshOf(s.modify(c.ctx, to, nil, func(i *api.Instance) { i.Weight = &all })); err != nil {
+	if out.To, err = s.currentOf(s.modify(c.ctx, to, nil, func(i *api.Instance) { i.Weight = &all })); err != nil {
 		return nil, fmt.Errorf("set the weight of %s to 100: %w", to, err)
 	}
-	if out.From, err = s.freshOf(s.modify(c.ctx, from, nil, func(i *api.Instance) { i.Weight = &nothing })); err != nil {
+	if out.From, err = s.currentOf(s.modify(c.ctx, from, nil, func(i *api.Instance) { i.Weight = &nothing })); err != nil {
 		return nil, fmt.Errorf("%s has weight 100 now; set the weight of %s to 0: %w", to, from, err)
 	}
 	return &out, nil
@@ -146,7 +195,7 @@ func (s *Server) restartInstance(c *call) (*api.Instance, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, svc.StopTimeout.Std()+svc.StartupTimeout.Std()+waitMargin)
 	defer cancel()
 	if i.Desired == api.DesiredAsleep { // somebody has stopped it, and this undoes that
-		if !s.fresh(i).State().Live() {
+		if !s.current(i).State().Live() {
 			i, err := s.start(ctx, c.ref, api.DefaultWeight)
 			return i, s.explain(c, c.ref, err)
 		}
@@ -157,8 +206,32 @@ func (s *Server) restartInstance(c *call) (*api.Instance, error) {
 	if err := s.untilClosing(ctx, func(ctx context.Context) error { return s.cfg.Runtime.Restart(ctx, c.ref) }); err != nil {
 		return nil, s.explain(c, c.ref, err)
 	}
+	if i.Node != s.cfg.NodeID {
+		s.awaitNewRun(ctx, i)
+	}
 	c.view = s.cfg.Cluster.View()
 	return s.getInstance(c)
+}
+
+// awaitNewRun waits for the report of another node that it has restarted an instance. The report
+// arrives after that node's answer. Without a leader none arrives, so the wait ends after waitMargin.
+func (s *Server) awaitNewRun(ctx context.Context, before *api.Instance) {
+	ctx, cancel := context.WithTimeout(ctx, waitMargin)
+	defer cancel()
+	for {
+		view := s.cfg.Cluster.View()
+		i, ok := view.Instance(before.Ref())
+		if !ok || i.Accepts() && (!before.Accepts() || i.Observed.PID != before.Observed.PID) {
+			return
+		}
+		select {
+		case <-view.Changed():
+		case <-ctx.Done():
+			return
+		case <-s.closing.Done():
+			return
+		}
+	}
 }
 
 // start makes an instance run, creating it with the given weight when there is none, and
@@ -172,25 +245,24 @@ func (s *Server) start(ctx context.Context, ref api.Ref, weight int) (*api.Insta
 	if err != nil {
 		return nil, err
 	}
-	// A wake joins the start that is under way, or makes one; it leaves alone what gave up. That
-	// is started by the change, where there was one: a restart would begin anew.
+	// Wake joins the start that is under way, or begins one, but does nothing for an instance that
+	// gave up. The change of Desired starts that one; without a change Restart does.
 	kick, gaveUp := s.cfg.Runtime.Wake, before == api.StateFailed || before == api.StateStopped
 	if gaveUp {
 		kick = s.cfg.Runtime.Restart
 	}
 	if !gaveUp || !changed {
 		err = s.untilClosing(ctx, func(ctx context.Context) error { return kick(ctx, ref) })
-		if err != nil && !s.passing(err, placed) {
+		if err != nil && !s.mayRecover(err, placed) {
 			return nil, err
 		}
 	}
 	return s.await(ctx, ref, (*api.Instance).Accepts)
 }
 
-// passing reports whether the error of a start is no reason to give up: the node has not
-// heard of the instance yet, or it is on another one that can't be reached: that starts it
-// all the same, or the leader moves it.
-func (s *Server) passing(err error, i *api.Instance) bool {
+// mayRecover reports whether an instance may start in spite of an error: its node has not heard of
+// it yet, or can't be reached from here. Then that node starts it anyway, or the leader moves it.
+func (s *Server) mayRecover(err error, i *api.Instance) bool {
 	switch api.CodeOf(err) {
 	case api.CodeNotFound:
 		return true
@@ -201,12 +273,13 @@ func (s *Server) passing(err error, i *api.Instance) bool {
 	}
 }
 
-// wantRunning declares that an instance is to run, and returns the state that it was in, and
-// whether that is news; "" for one that did not exist and now has the given weight.
+// wantRunning declares that an instance is to run. It returns the state that the instance was in,
+// and whether this has changed what is desired. It creates a missing instance with the given
+// weight; the state before is "" then.
 func (s *Server) wantRunning(ctx context.Context, ref api.Ref, weight int) (before api.State, changed bool, err error) {
 	for {
 		if cur, exists := s.cfg.Cluster.View().Instance(ref); exists {
-			if before = s.fresh(cur).State(); cur.Desired == api.DesiredRunning {
+			if before = s.current(cur).State(); cur.Desired == api.DesiredRunning {
 				return before, false, nil
 			}
 			_, err = s.modify(ctx, ref, nil, func(i *api.Instance) { i.Desired = api.DesiredRunning })
@@ -219,12 +292,11 @@ func (s *Server) wantRunning(ctx context.Context, ref api.Ref, weight int) (befo
 	}
 }
 
-// create makes an instance that there is none of, which goes on with the data that its name has,
-// or starts fresh.
+// create makes a new instance. It goes on with the data that an earlier one of its name has left,
+// unless it is to start fresh.
 func (s *Server) create(ctx context.Context, ref api.Ref, weight int, fresh bool) (*api.Instance, error) {
 	var absent uint64
 	i := &api.Instance{Service: ref.Service, ID: ref.ID, Weight: &weight}
-	i.SetDefaults()
 	if fresh {
 		i.DataNode = api.DataNone
 	}
@@ -238,8 +310,8 @@ func (s *Server) create(ctx context.Context, ref api.Ref, weight int, fresh bool
 // healthy reports whether an instance accepts connections and passed its last check.
 func healthy(i *api.Instance) bool { return i.Accepts() && i.Observed.Healthy }
 
-// await watches the state until the instance is as wanted. One that is gone or has given
-// up is an error, and so is the end of ctx.
+// await waits until done says so of the instance. It is an error if the instance is removed or
+// gives up, or if ctx ends.
 func (s *Server) await(ctx context.Context, ref api.Ref, done func(*api.Instance) bool) (*api.Instance, error) {
 	for {
 		view := s.cfg.Cluster.View()
@@ -247,11 +319,11 @@ func (s *Server) await(ctx context.Context, ref api.Ref, done func(*api.Instance
 		if err != nil {
 			return nil, api.Errorf(api.CodeConflict, "%s was removed meanwhile", ref)
 		}
-		i = s.fresh(i)
+		i = s.current(i)
 		if done(i) {
 			return i, nil
 		}
-		// A failure that was observed before the user's last change is not the answer to it.
+		// A failure from before the user's last change says nothing about that change.
 		if i.Standing() == string(api.StateFailed) && (i.Observed.Desired == "" || i.Observed.Desired == i.Desired) {
 			return nil, api.Errorf(api.CodeFailed, "%s", i.Observed.Reason)
 		}
@@ -279,8 +351,8 @@ func (s *Server) untilClosing(ctx context.Context, f func(context.Context) error
 	return err
 }
 
-// explain adds to the error of a start what its user needs: the instance's state and
-// reason, and the last lines that it printed since the request began.
+// explain adds to the error of a start the instance's state and reason, and the last lines that the
+// instance has printed since the request began.
 func (s *Server) explain(c *call, ref api.Ref, err error) error {
 	if err == nil {
 		return nil
@@ -295,7 +367,7 @@ func (s *Server) explain(c *call, ref api.Ref, err error) error {
 	var text strings.Builder
 	code, state, nowhere := api.CodeFailed, string(api.StateFailed), ""
 	if i, ok := s.cfg.Cluster.View().Instance(ref); ok {
-		now := s.fresh(i)
+		now := s.current(i)
 		if state = now.Standing(); i.Node == "" {
 			nowhere = "no node takes it: 'ten plan " + ref.String() + "' says why"
 			if now.Observed != nil && now.Observed.Reason != "" {
@@ -324,7 +396,7 @@ func (s *Server) explain(c *call, ref api.Ref, err error) error {
 	return &api.Error{Code: code, Message: text.String()}
 }
 
-// behind says of this server and the one that has an instance why they take no changes, if so it is.
+// behind says why this server, or the one that has an instance, takes no changes; "" if both do.
 func (s *Server) behind(ctx context.Context, ref api.Ref) string {
 	on := s.cfg.NodeID
 	if i, ok := s.cfg.Cluster.View().Instance(ref); ok && i.Node != "" {
@@ -339,9 +411,9 @@ func (s *Server) behind(ctx context.Context, ref api.Ref) string {
 	return strings.Join(why, "; ")
 }
 
-// lastLines returns what an instance has printed last since the request began. What a
-// program prints just before it ends, which says why, shows in the log a moment later: with
-// ended, that moment is waited for, also when earlier attempts have printed something.
+// lastLines returns the last lines that an instance has printed since the request began. The lines
+// that say why a program has ended reach the log a moment later, so lastLines waits for them if the
+// program has ended.
 func (s *Server) lastLines(c *call, ref api.Ref, ended bool) []api.LogEntry {
 	if ended {
 		select {
@@ -357,7 +429,7 @@ func (s *Server) lastLines(c *call, ref api.Ref, ended bool) []api.LogEntry {
 	return slices.DeleteFunc(entries, func(e api.LogEntry) bool { return e.Time.Before(c.begun) })
 }
 
-// printable escapes the control and format characters of what a program printed: it goes to
+// printable escapes the control and format characters of a program's output, which goes to
 // somebody's terminal.
 func printable(s string) string {
 	var b strings.Builder
@@ -370,5 +442,3 @@ func printable(s string) string {
 	}
 	return b.String()
 }
-
-func intText(n int) string { return strconv.Itoa(n) }

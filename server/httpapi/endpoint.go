@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"reflect"
@@ -15,8 +16,8 @@ import (
 	"github.com/tenement-fleet/tenement/server/auth"
 )
 
-// handler is what an endpoint does, with the types that it takes and gives: the OpenAPI
-// document reads them, so that it can't say anything else than the code does.
+// handler is what an endpoint does, and the types that it takes and gives. The OpenAPI document
+// is made from these types, so it always matches the code.
 type handler struct {
 	req, resp    reflect.Type // nil: none
 	fields       []jsonField  // of req
@@ -28,17 +29,10 @@ type handler struct {
 	run          func(*Server, *call) (any, error)
 }
 
-// none is the answer of an endpoint that has nothing to say.
+// none is the answer of an endpoint without a body.
 type none struct{}
 
-func respType[T any]() reflect.Type {
-	if t := reflect.TypeFor[T](); t != reflect.TypeFor[none]() {
-		return t
-	}
-	return nil
-}
-
-// answerOf boxes what a method returned; a nil pointer is nothing to say.
+// answerOf boxes what a method returned; a nil pointer becomes none.
 func answerOf[Resp any](resp Resp, err error) (any, error) {
 	if v := reflect.ValueOf(resp); err != nil || v.Kind() == reflect.Pointer && v.IsNil() {
 		return none{}, err
@@ -48,28 +42,31 @@ func answerOf[Resp any](resp Resp, err error) (any, error) {
 
 // read makes a handler of a method that takes no body.
 func read[Resp any](h func(*Server, *call) (Resp, error)) handler {
-	return handler{resp: respType[Resp](), run: func(s *Server, c *call) (any, error) { return answerOf(h(s, c)) }}
+	return handler{resp: reflect.TypeFor[Resp](), run: func(s *Server, c *call) (any, error) { return answerOf(h(s, c)) }}
 }
 
 // write makes a handler of a method that takes a body.
 func write[Req, Resp any](h func(*Server, *call, *Req) (Resp, error)) handler {
 	return handler{
-		req: reflect.TypeFor[Req](), resp: respType[Resp](), fields: fieldsOf(reflect.TypeFor[Req]()),
+		req: reflect.TypeFor[Req](), resp: reflect.TypeFor[Resp](), fields: fieldsOf(reflect.TypeFor[Req]()),
 		run: func(s *Server, c *call) (any, error) { return answerOf(h(s, c, c.body.(*Req))) },
 	}
 }
 
-// raw makes a handler of a method that answers by itself.
+// raw makes a handler of a method that writes its answer itself.
 func raw(media string, h func(*Server, *call) error) handler {
 	return handler{media: media, run: func(s *Server, c *call) (any, error) { return none{}, h(s, c) }}
 }
+
+// act makes a handler of a method that takes no body and answers nothing.
+func act(h func(*Server, *call) error) handler { return raw("", h) }
 
 // stream makes a handler of a method that sends server-sent events, each of type T.
 func stream[T any](h func(*Server, *call) error) handler {
 	return answering[T](raw(mediaSSE, h))
 }
 
-// answering says what a handler that answers by itself answers with.
+// answering names the type that a raw handler answers with.
 func answering[T any](h handler) handler { h.resp = reflect.TypeFor[T](); return h }
 
 func optional(h handler) handler { h.bodyOptional = true; return h }
@@ -90,7 +87,9 @@ type call struct {
 	path      []string // all parameters, in their order
 	args      args
 	body      any
-	object    string // what it is about, for the audit log
+	object    string // the object of the request, for the audit log
+	details   []any  // further keys and values for the audit log
+	dialect   dialect
 
 	w *echo.Response
 	r *http.Request
@@ -107,6 +106,7 @@ func (s *Server) serve(e *endpoint, ec echo.Context) (err error) {
 			s.audit(e, c, err)
 		}
 	}()
+	c.dialect = dialectOf(ec)
 	pathErr := c.parsePath(ec)
 	if e.access != auth.AccessPublic {
 		if c.principal, err = s.auth.Authenticate(c.r); err != nil {
@@ -123,7 +123,7 @@ func (s *Server) serve(e *endpoint, ec echo.Context) (err error) {
 		return err
 	}
 	if e.blocks() {
-		if err := s.settleView(c); err != nil {
+		if err := s.chooseView(c); err != nil {
 			return err
 		}
 	}
@@ -134,23 +134,26 @@ func (s *Server) serve(e *endpoint, ec echo.Context) (err error) {
 			return err
 		}
 	}
-	if e.method != http.MethodGet {
-		c.ctx = auth.WithPrincipal(c.ctx, c.principal)
+	if e.method != http.MethodGet || e.upgrades() {
+		c.ctx = s.cfg.AsCaller(c.ctx, c.principal)
+		c.view = s.surelyView(c.ctx, c, e)
 	}
 	answer, err := e.run(s, c)
 	if e.mutates() {
-		c.view = s.cfg.Cluster.View()
+		if c.view = s.cfg.Cluster.View(); err == nil {
+			s.cfg.Routed(c.ctx, c.view.Index())
+		}
 	}
 	if !c.w.Committed {
 		s.setIndex(c)
 	}
 	if err != nil {
-		return s.leaderless(err)
+		return s.addLeaderHint(err)
 	}
 	if e.media != "" {
 		return nil
 	}
-	return writeAnswer(c.w, e.status, answer)
+	return writeAnswer(c.w, e.status, s.inDialect(e, c, answer))
 }
 
 // parsePath reads the path's parameters.
@@ -188,7 +191,7 @@ func (c *call) parsePath(ec echo.Context) error {
 	return nil
 }
 
-// setIndex says which state the answer is made from, and whether there may be a newer one.
+// setIndex sets the headers that name the state of the answer, and whether it may be stale.
 func (s *Server) setIndex(c *call) {
 	h := c.w.Header()
 	h.Set(api.HeaderIndex, uintText(c.view.Index()))
@@ -207,19 +210,19 @@ const (
 	maxWait     = 10 * time.Minute
 )
 
-// settleView takes the view that the answer is made from: one that the leader has
-// confirmed with ?consistent, a later one than ?index.
-func (s *Server) settleView(c *call) (err error) {
+// chooseView sets the view that the answer is made from: with ?consistent one that the leader has
+// confirmed, with ?index a later one.
+func (s *Server) chooseView(c *call) (err error) {
 	if c.args.flag("consistent") {
 		if c.view, err = s.cfg.Consistent(c.ctx); err != nil {
-			return s.leaderless(err)
+			return s.addLeaderHint(err)
 		}
 	}
 	return s.waitIndex(c)
 }
 
-// leaderless adds to an error that is for want of a leader what still works, and what to do.
-func (s *Server) leaderless(err error) error {
+// addLeaderHint says what still works, and what to do, in an error that a missing leader causes.
+func (s *Server) addLeaderHint(err error) error {
 	if _, stale := s.cfg.Stale(); api.CodeOf(err) != api.CodeUnavailable || !stale {
 		return err
 	}
@@ -279,8 +282,8 @@ func (s *Server) stillValid(c *call) error {
 	return nil
 }
 
-// Of the attempts of those who may change nothing only so many are recorded: they cost nothing
-// and must not fill the disk.
+// The audit log records only so many attempts of callers who may change nothing: such attempts cost
+// them nothing, and must not fill the disk.
 const (
 	refusedRate  = 1 // lines a second
 	refusedBurst = 100
@@ -289,19 +292,34 @@ const (
 // maxObject is how much of an object's name is recorded; ours are shorter.
 const maxObject = 200
 
-// audit records a mutation, whatever came of it.
+// audit records a mutation and its result.
 func (s *Server) audit(e *endpoint, c *call, err error) {
 	if c.principal.Role != api.RoleAdmin && !s.refused.Allow() {
 		s.seen.unlogged.Inc()
 		return
 	}
-	result := "ok"
+	result := resultOK
 	if err != nil {
 		result = string(toError(err).Code)
 	}
-	s.cfg.Logger.LogAttrs(context.WithoutCancel(c.ctx), levelOf(err), "audit",
-		attr("actor", c.principal.Actor()), attr("token", c.principal.TokenID), attr("remote", c.principal.Remote),
-		attr("action", e.name), attr("object", clipTo(c.object, maxObject)), attr("result", result), attr("index", c.view.Index()))
+	s.logAudit(c, e.name, result)
+}
+
+// The results in the audit log that are no error's code.
+const (
+	resultOK      = "ok"
+	resultStarted = "started"
+)
+
+func (s *Server) logAudit(c *call, action, result string) {
+	level := slog.LevelWarn
+	if result == resultOK || result == resultStarted {
+		level = slog.LevelInfo
+	}
+	s.cfg.Logger.Log(context.WithoutCancel(c.ctx), level, "audit", append([]any{
+		"actor", c.principal.Actor(), "token", c.principal.TokenID, "remote", c.principal.Remote,
+		"action", action, "object", clipTo(c.object, maxObject), "result", result, "index", c.view.Index(),
+	}, c.details...)...)
 }
 
 // echoPath turns /a/{b} into echo's /a/:b.

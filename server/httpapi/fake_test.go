@@ -180,6 +180,16 @@ func (c *fakeCluster) Events(after uint64) ([]api.Event, <-chan struct{}, bool) 
 	return slices.Clone(c.events[i:]), c.view.changed, true
 }
 
+// complete does to what is put as the cluster does.
+func complete(object interface {
+	SetDefaults()
+	Validate() error
+},
+) error {
+	object.SetDefaults()
+	return object.Validate()
+}
+
 func checkMatch(want *uint64, have uint64) error {
 	if want != nil && *want != have {
 		return api.Errorf(api.CodeStaleRevision, "revision is %d, not %d", have, *want)
@@ -188,6 +198,10 @@ func checkMatch(want *uint64, have uint64) error {
 }
 
 func (c *fakeCluster) PutService(_ context.Context, s *api.Service, ifMatch *uint64) (out *api.Service, err error) {
+	s = s.Clone()
+	if err := complete(s); err != nil {
+		return nil, err
+	}
 	err = c.change(func(v *fakeView) ([]api.Event, error) {
 		var have uint64
 		if cur, ok := v.services[s.Name]; ok {
@@ -230,6 +244,10 @@ func (c *fakeCluster) DeleteService(_ context.Context, name string, ifMatch *uin
 }
 
 func (c *fakeCluster) PutInstance(_ context.Context, i *api.Instance, ifMatch *uint64) (out *api.Instance, err error) {
+	i = i.Clone()
+	if err := complete(i); err != nil {
+		return nil, err
+	}
 	err = c.change(func(v *fakeView) ([]api.Event, error) {
 		if _, ok := v.services[i.Service]; !ok {
 			return nil, api.Errorf(api.CodeNotFound, "no service")
@@ -277,6 +295,10 @@ func (c *fakeCluster) DeleteInstance(_ context.Context, ref api.Ref, ifMatch *ui
 }
 
 func (c *fakeCluster) PutFleet(_ context.Context, f *api.Fleet, ifMatch *uint64) (out *api.Fleet, err error) {
+	f = f.Clone()
+	if err := complete(f); err != nil {
+		return nil, err
+	}
 	err = c.change(func(v *fakeView) ([]api.Event, error) {
 		var have uint64
 		if cur, ok := v.fleets[f.Ref()]; ok {
@@ -314,6 +336,10 @@ func (c *fakeCluster) DeleteFleet(_ context.Context, ref api.Ref, ifMatch *uint6
 }
 
 func (c *fakeCluster) PutToken(_ context.Context, t *api.Token, ifMatch *uint64) (out *api.Token, err error) {
+	t = t.Clone()
+	if err := complete(t); err != nil {
+		return nil, err
+	}
 	err = c.change(func(v *fakeView) ([]api.Event, error) {
 		var current uint64
 		if have := v.tokens[t.ID]; have != nil {

@@ -12,6 +12,10 @@ func (v *fakeView) Route(name string) (*api.Route, bool) { r, ok := v.routes[nam
 func (v *fakeView) Routes() iter.Seq[*api.Route]         { return byKey(v.routes, cmp.Compare) }
 
 func (c *fakeCluster) PutRoute(_ context.Context, r *api.Route, ifMatch *uint64) (out *api.Route, err error) {
+	r = r.Clone()
+	if err := complete(r); err != nil {
+		return nil, err
+	}
 	err = c.change(func(v *fakeView) ([]api.Event, error) {
 		var have uint64
 		if cur, ok := v.routes[r.Name]; ok {
@@ -40,6 +44,12 @@ func (c *fakeCluster) DeleteRoute(_ context.Context, name string, ifMatch *uint6
 }
 
 func (c *fakeCluster) ChangeRoutes(_ context.Context, r api.RoutesRequest) (out []*api.Route, err error) {
+	for i := range r.Put {
+		r.Put[i].Route.SetDefaults()
+	}
+	if err := r.Validate(); err != nil {
+		return nil, err
+	}
 	err = c.change(func(v *fakeView) (events []api.Event, err error) {
 		for _, d := range r.Delete {
 			delete(v.routes, d.Name)

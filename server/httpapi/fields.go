@@ -3,6 +3,8 @@ package httpapi
 import (
 	"reflect"
 	"strings"
+
+	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
 // jsonField is a field of a struct as JSON knows it.
@@ -12,6 +14,7 @@ type jsonField struct {
 	typ      reflect.Type
 	optional bool // left out when empty
 	embedded bool // its fields belong to the outer object
+	ignored  bool // a body may have it, but the struct has not
 }
 
 // fieldsOf lists a struct's JSON fields in order.
@@ -36,9 +39,11 @@ func fieldsOf(t reflect.Type) []jsonField {
 }
 
 func namesOf(fields []jsonField) []string {
-	out := make([]string, len(fields))
-	for i, f := range fields {
-		out[i] = f.name
+	out := make([]string, 0, len(fields))
+	for _, f := range fields {
+		if !f.ignored {
+			out = append(out, f.name)
+		}
 	}
 	return out
 }
@@ -50,33 +55,10 @@ func closest(word string, known []string) string {
 	if len(word) < 5 {
 		near = 2
 	}
-	if len(word) > 100 {
-		return ""
-	}
 	for _, k := range known {
-		if d := distance(word, k); d < near {
+		if d := typed.Distance(word, k); d < near {
 			best, near = k, d
 		}
 	}
 	return best
-}
-
-// distance is the Levenshtein distance in bytes.
-func distance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost = 1 + min(diagonal, row[j], row[j+1])
-			}
-			diagonal, row[j+1] = row[j+1], cost
-		}
-	}
-	return row[len(b)]
 }

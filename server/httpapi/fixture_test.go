@@ -19,8 +19,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/tenement-fleet/tenement/api"
 	"go.uber.org/goleak"
+
+	"github.com/tenement-fleet/tenement/api"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -54,6 +55,7 @@ type fixture struct {
 	members *fakeMembers
 	now     time.Time
 	audit   *syncBuffer
+	routed  uint64 // the index up to which an answer has waited for the routing table
 }
 
 var (
@@ -73,10 +75,13 @@ func newFixture(t testing.TB, change ...func(*Config)) *fixture {
 		}
 	}
 	cfg := Config{
-		NodeID: thisNode, Version: "test", Cluster: f.cluster, Runtime: f.runtime, Storage: &f.storage, Logs: f.logs, Members: f.members,
-		Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
+		Move:   func(context.Context, api.Ref, string) error { return nil },
+		Exec:   func(context.Context, api.Ref, api.ExecRequest, api.ExecStreams) (int, error) { return 0, nil },
+		NodeID: thisNode, Version: "test", Cluster: f.cluster, Runtime: f.runtime, Storage: &f.storage, DiffData: noDifference, Bundles: fakeBundles{}, Logs: f.logs, Members: f.members,
+		Jobs: fakeJobs{}, Backups: fakeBackups{}, Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
 		Now: func() time.Time { return f.now }, Rand: strings.NewReader(strings.Repeat("x", 1<<16)),
 		Serves: func(host string) bool { return host != "elsewhere.test" }, Provider: fakeProvider{}, CA: func() []byte { return []byte("a certificate") },
+		Routed: func(_ context.Context, index uint64) { f.routed = index },
 	}
 	for _, c := range change {
 		c(&cfg)
@@ -132,6 +137,7 @@ func (f *fixture) fill(t testing.TB) {
 // request makes a request, by role, with a JSON body unless body is "".
 func request(role, method, path, body string, headers ...string) *http.Request {
 	r := httptest.NewRequest(method, path, strings.NewReader(body))
+	r.Header.Set("User-Agent", "tenement-client")
 	if body != "" {
 		r.Header.Set("Content-Type", "application/json")
 	}

@@ -20,27 +20,23 @@ func (s *Server) listFleets(c *call) (list[*api.Fleet], error) {
 func (s *Server) getFleet(c *call) (*api.Fleet, error) { return fleetIn(c.view, c.ref) }
 
 func (s *Server) putFleet(c *call, f *api.Fleet) (*api.Fleet, error) {
-	if err := agree("service", &f.Service, c.ref.Service); err != nil {
+	if err := fillFromPath("service", &f.Service, c.ref.Service); err != nil {
 		return nil, err
 	}
-	if err := agree("name", &f.Name, c.ref.ID); err != nil {
+	if err := fillFromPath("name", &f.Name, c.ref.ID); err != nil {
 		return nil, err
 	}
 	if _, err := serviceIn(c.view, f.Service); err != nil {
 		return nil, err
 	}
-	// What the cluster writes is not the client's to set.
+	// Clients can't set what the cluster writes.
 	f.Source, f.Revision, f.CreatedAt, f.UpdatedAt = api.SourceAPI, 0, time.Time{}, time.Time{}
 	f.CreateKey = c.args.createKey()
-	f.SetDefaults()
-	if err := f.Validate(); err != nil {
-		return nil, err
-	}
 	var revision uint64
 	cur, exists := c.view.Fleet(c.ref)
 	if exists {
 		if cur.Source == api.SourceFile {
-			return nil, ofFile("fleet " + c.ref.String())
+			return nil, errInFile("fleet " + c.ref.String())
 		}
 		revision = cur.Revision
 	}
@@ -51,25 +47,25 @@ func (s *Server) putFleet(c *call, f *api.Fleet) (*api.Fleet, error) {
 	return s.cfg.Cluster.PutFleet(c.ctx, f, ifMatch)
 }
 
-func (s *Server) deleteFleet(c *call) (none, error) {
+func (s *Server) deleteFleet(c *call) error {
 	now := c.args.flag("now")
 	cur, err := fleetIn(c.view, c.ref)
 	if err != nil {
-		return none{}, c.endRetired(err, now, s.cfg.Cluster.DeleteFleet)
+		return c.endRetired(err, now, s.cfg.Cluster.DeleteFleet)
 	}
 	if cur.Source == api.SourceFile {
-		return none{}, ofFile("fleet " + c.ref.String())
+		return errInFile("fleet " + c.ref.String())
 	}
 	ifMatch, err := c.args.ifMatch(cur.Revision, true)
 	if err != nil {
-		return none{}, err
+		return err
 	}
 	_, err = s.cfg.Cluster.DeleteFleet(c.ctx, c.ref, ifMatch, now)
-	return none{}, err
+	return err
 }
 
-// endRetired ends what was deleted before, and still serves a route, if it is to end now;
-// missing is the error when there is no such thing.
+// endRetired ends, if that is to be now, an object that was deleted but still serves a route.
+// Missing is the error if there is no such object.
 func (c *call) endRetired(missing error, now bool, end func(context.Context, api.Ref, *uint64, bool) (uint64, error)) error {
 	if !now || c.args.has(ifMatchHeader) {
 		return missing

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"cmp"
 	"context"
+	"strconv"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -29,10 +30,10 @@ func (s *Server) listInstances(c *call) (list[*api.Instance], error) {
 			if !c.principal.Sees(i.ID) || node != "" && !isOn(i, node) {
 				continue
 			}
-			if i = s.fresh(i); live && !i.State().Live() && i.Standing() != string(api.TroubleWaiting) {
+			if i = s.current(i); live && !i.State().Live() && i.Standing() != string(api.TroubleWaiting) {
 				continue
 			}
-			if !yield(i) {
+			if !yield(c.shown(i)) {
 				return
 			}
 		}
@@ -50,20 +51,20 @@ func (s *Server) getInstance(c *call) (*api.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.fresh(i), nil
+	return c.shown(s.current(i)), nil
 }
 
 func (s *Server) putInstance(c *call, i *api.Instance) (*api.Instance, error) {
-	if err := agree("service", &i.Service, c.ref.Service); err != nil {
+	if err := fillFromPath("service", &i.Service, c.ref.Service); err != nil {
 		return nil, err
 	}
-	if err := agree("id", &i.ID, c.ref.ID); err != nil {
+	if err := fillFromPath("id", &i.ID, c.ref.ID); err != nil {
 		return nil, err
 	}
 	if _, err := serviceIn(c.view, i.Service); err != nil {
 		return nil, err
 	}
-	if err := pinned(c.view, i); err != nil {
+	if err := resolvePin(c.view, i); err != nil {
 		return nil, err
 	}
 	cur, exists := c.view.Instance(c.ref)
@@ -74,24 +75,22 @@ func (s *Server) putInstance(c *call, i *api.Instance) (*api.Instance, error) {
 		keepOrigin(i, cur)
 	}
 	onlySpec(i)
-	i.CreateKey = c.args.createKey()
+	if key := c.args.createKey(); key != "" {
+		i.CreateKey = &key
+	}
 	if c.args.flag("fresh") {
 		i.DataNode = api.DataNone
-	}
-	i.SetDefaults()
-	if err := i.Validate(); err != nil {
-		return nil, err
 	}
 	ifMatch, err := c.args.ifMatch(revision, exists)
 	if err != nil {
 		return nil, err
 	}
 	out, err := s.cfg.Cluster.PutInstance(c.ctx, i, ifMatch)
-	return s.freshOf(out, err)
+	return s.currentOf(out, err)
 }
 
-// keepOrigin leaves an instance that a file declared, or that is the member of a fleet,
-// what it is: of the latter's fields, those that are not given.
+// keepOrigin keeps who declared an instance: a file, or its fleet. A fleet's member also keeps its
+// weight unless a new one is given.
 func keepOrigin(i, cur *api.Instance) {
 	switch {
 	case cur.Fleet != "":
@@ -104,9 +103,9 @@ func keepOrigin(i, cur *api.Instance) {
 	}
 }
 
-// stopInstance puts an instance to sleep, out of weighted traffic, or holds it down, and
-// answers once its process is gone or has had its time; with ?purge it is removed, and
-// there is nothing to answer with.
+// stopInstance puts an instance to sleep, out of weighted traffic, or with ?hold keeps it down. It
+// answers once the process is gone or has had its time. With ?purge it removes the instance, and
+// answers nothing.
 func (s *Server) stopInstance(c *call) (*api.Instance, error) {
 	hold, purge, data := c.args.flag("hold"), c.args.flag("purge"), c.args.flag("data")
 	now := c.args.flag("now")
@@ -133,7 +132,7 @@ func (s *Server) stopInstance(c *call) (*api.Instance, error) {
 	}
 	if purge {
 		if cur.Source == api.SourceFile {
-			return nil, ofFile("instance " + c.ref.String())
+			return nil, errInFile("instance " + c.ref.String())
 		}
 		if data {
 			if err := dataReachable(c.view, cur); err != nil {
@@ -158,9 +157,10 @@ func (s *Server) stopInstance(c *call) (*api.Instance, error) {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, grace.Std()+waitMargin)
 	defer cancel()
-	// The change itself is durable: if what follows fails, the answer's state tells the rest.
+	// The change is durable by now. If what follows fails the answer's state shows it.
 	if !hold {
-		// One that was to be asleep already, and that a request has woken, sees no change.
+		// For an instance that is desired asleep already, and that a request has woken, modify
+		// has changed nothing.
 		_ = s.cfg.Runtime.Sleep(ctx, c.ref)
 	}
 	_, _ = s.await(ctx, c.ref, func(i *api.Instance) bool { return !i.State().Live() })
@@ -184,7 +184,7 @@ func (s *Server) setWeight(c *call, req *api.WeightRequest) (*api.Instance, erro
 		return nil, err
 	}
 	i, err := s.modify(c.ctx, c.ref, ifMatch, func(i *api.Instance) { i.Weight = req.Weight })
-	return s.freshOf(i, err)
+	return s.currentOf(i, err)
 }
 
 func (s *Server) getHealth(c *call) (*api.Health, error) {
@@ -192,7 +192,7 @@ func (s *Server) getHealth(c *call) (*api.Health, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.fresh(i).Health(), nil
+	return s.current(i).Health(), nil
 }
 
 const wantWeight = "0 to 100"
@@ -200,7 +200,7 @@ const wantWeight = "0 to 100"
 // checkWeight checks a weight in the body; null is left to the caller.
 func checkWeight(w *int) error {
 	if w != nil && (*w < 0 || *w > api.MaxWeight) {
-		return &api.FieldError{Field: "weight", Got: intText(*w), Want: wantWeight}
+		return &api.FieldError{Field: "weight", Got: strconv.Itoa(*w), Want: wantWeight}
 	}
 	return nil
 }
@@ -212,14 +212,14 @@ func instanceIn(view View, ref api.Ref) (*api.Instance, error) {
 	return nil, api.Errorf(api.CodeNotFound, "no instance %q", ref)
 }
 
-// onlySpec drops what the cluster and the nodes write.
+// onlySpec clears the fields that the cluster and the nodes write.
 func onlySpec(i *api.Instance) {
 	i.Revision, i.CreatedAt, i.Node, i.Generation, i.Observed = 0, time.Time{}, "", 0, nil
-	i.Previous, i.DataNode, i.Ending, i.CreateKey, i.RetiredAt = nil, "", nil, "", nil
+	i.Previous, i.DataNode, i.Ending, i.CreateKey, i.RetiredAt = nil, "", nil, nil, nil
 }
 
-// modify changes an instance's specification. Without a revision to match it starts over
-// when somebody else was faster, so that no change is lost.
+// modify changes an instance's specification. Without a revision to match it tries again after a
+// concurrent change, so that neither change is lost.
 func (s *Server) modify(ctx context.Context, ref api.Ref, ifMatch *uint64, change func(*api.Instance)) (*api.Instance, error) {
 	const attempts = 8
 	for attempt := 1; ; attempt++ {
@@ -229,7 +229,7 @@ func (s *Server) modify(ctx context.Context, ref api.Ref, ifMatch *uint64, chang
 		}
 		next := cur.Clone()
 		onlySpec(next)
-		next.CreatedAt = cur.CreatedAt
+		next.CreatedAt, next.Settings = cur.CreatedAt, nil // the state keeps the settings
 		change(next)
 		match := ifMatch
 		if match == nil {
@@ -243,9 +243,9 @@ func (s *Server) modify(ctx context.Context, ref api.Ref, ifMatch *uint64, chang
 	}
 }
 
-func (s *Server) freshOf(i *api.Instance, err error) (*api.Instance, error) {
+func (s *Server) currentOf(i *api.Instance, err error) (*api.Instance, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.fresh(i), nil
+	return s.current(i), nil
 }

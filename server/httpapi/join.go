@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -25,7 +26,7 @@ func (s *Server) createJoinToken(c *call, req *api.JoinTokenRequest) (*api.Creat
 	case in < 0 || in > maxTokenLife:
 		return nil, &api.FieldError{Field: "expires_in", Got: req.ExpiresIn.String(), Want: "a positive duration up to 100 years"}
 	case req.MaxUses < 0:
-		return nil, &api.FieldError{Field: "max_uses", Got: intText(req.MaxUses), Want: "0 (any number) or more"}
+		return nil, &api.FieldError{Field: "max_uses", Got: strconv.Itoa(req.MaxUses), Want: "0 (any number) or more"}
 	case len(req.Description) > 200:
 		return nil, &api.FieldError{Field: "description", Got: clip(req.Description), Want: "at most 200 bytes"}
 	}
@@ -38,14 +39,12 @@ func (s *Server) createJoinToken(c *call, req *api.JoinTokenRequest) (*api.Creat
 	return &t, nil
 }
 
-func (s *Server) deleteJoinToken(c *call) (none, error) {
+func (s *Server) deleteJoinToken(c *call) error {
 	if _, ok := c.view.JoinToken(c.name); !ok {
-		return none{}, api.Errorf(api.CodeNotFound, "no join token %q", clip(c.name))
+		return api.Errorf(api.CodeNotFound, "no join token %q", clip(c.name))
 	}
-	return none{}, s.cfg.Members.DeleteJoinToken(c.ctx, c.name)
+	return s.cfg.Members.DeleteJoinToken(c.ctx, c.name)
 }
-
-func (s *Server) getSecret(c *call) (*api.SecretStatus, error) { return s.secretStatus(c) }
 
 func (s *Server) rotateSecret(c *call) (*api.SecretStatus, error) {
 	c.object = s.cfg.NodeID
@@ -53,11 +52,11 @@ func (s *Server) rotateSecret(c *call) (*api.SecretStatus, error) {
 		return nil, err
 	}
 	c.view = s.cfg.Cluster.View()
-	return s.secretStatus(c)
+	return s.getSecret(c)
 }
 
-// secretStatus adds to the phase of the rotation how far each node is.
-func (s *Server) secretStatus(c *call) (*api.SecretStatus, error) {
+// getSecret returns the phase of the rotation, and how far each node is.
+func (s *Server) getSecret(c *call) (*api.SecretStatus, error) {
 	out, err := s.cfg.Members.Secret(c.ctx)
 	if err != nil {
 		return nil, err
@@ -66,17 +65,15 @@ func (s *Server) secretStatus(c *call) (*api.SecretStatus, error) {
 		out.Secrets = []string{}
 	}
 	out.Nodes = []api.SecretNode{}
-	confirmed := 0
+	confirmed := true
 	for n := range c.view.Nodes() {
 		node := api.SecretNode{
 			ID: n.ID, Name: n.Name, Secrets: append([]string{}, n.SecretIDs...), Confirmed: slices.Equal(n.SecretIDs, out.Secrets),
 		}
-		if node.Confirmed {
-			confirmed++
-		}
+		confirmed = confirmed && node.Confirmed
 		out.Nodes = append(out.Nodes, node)
 	}
 	slices.SortStableFunc(out.Nodes, func(a, b api.SecretNode) int { return strings.Compare(a.Name, b.Name) })
-	out.Complete = out.Phase == "" || out.Phase == api.SecretRemove && confirmed == len(out.Nodes)
+	out.Complete = out.Phase == "" || out.Phase == api.SecretRemove && confirmed
 	return &out, nil
 }

@@ -11,16 +11,16 @@ import (
 const (
 	defaultLogLimit = 100
 
-	// queriesAtOnce bounds the queries whose answers are in memory: each up to 16 MiB a node.
+	// queriesAtOnce bounds the answers that are in memory at once: each has up to 16 MiB a node.
 	queriesAtOnce = 8
-	// queryTurn is how long a query waits for its turn, answerTime how long its answer may take
-	// to be read.
+	// queryTurn is how long a query waits for its turn, answerTime how long its client may take to
+	// read the answer.
 	queryTurn  = 5 * time.Second
 	answerTime = 2 * time.Minute
 )
 
-// logQuery makes a query of the request's parameters: a tenant's is about its own
-// instances, whatever it asks for.
+// logQuery makes a query of the request's parameters. A tenant's query finds only the tenant's own
+// instances.
 func (c *call) logQuery() (api.LogQuery, error) {
 	q := api.LogQuery{
 		Service: c.args.text("process"), Instance: c.args.text("id"),
@@ -58,9 +58,9 @@ func (s *Server) listLogs(c *call) (list[api.LogEntry], error) {
 		defer leave()
 		for i, e := range entries {
 			if time.Now().After(end) {
-				panic(http.ErrAbortHandler) // nobody is to take it for whole
+				panic(http.ErrAbortHandler) // the client must see that the answer is incomplete
 			}
-			entries[i] = api.LogEntry{} // need not be kept while the rest is sent
+			entries[i] = api.LogEntry{} // frees it while the rest is sent
 			if !yield(e) {
 				return
 			}
@@ -68,8 +68,8 @@ func (s *Server) listLogs(c *call) (list[api.LogEntry], error) {
 	}, nil
 }
 
-// streamLogs sends the entries after ?after, or the newest ?limit (none when it is not given),
-// of each node where there are several, and those that come, each as listLogs would.
+// streamLogs sends the entries after ?after, or the newest ?limit of each node (without it none),
+// and then new entries as they come.
 func (s *Server) streamLogs(c *call) error {
 	q, err := c.logQuery()
 	if err != nil {
@@ -105,7 +105,7 @@ func (s *Server) streamLogs(c *call) error {
 			}
 		}
 		if !ok || err != nil {
-			return ended(err)
+			return nil // a stream ends, and its status was sent long ago
 		}
 	}
 }
@@ -123,16 +123,16 @@ func (e *sse) sendItem(item logItem) error {
 	}
 	id := uintText(item.entry.Seq)
 	if item.entry.Node != "" {
-		id = "" // it says nothing of the other nodes'
+		id = "" // a seq of one node says nothing about the others
 	}
-	return e.send(id, "", item.entry)
+	return e.send(id, "", e.c.dialect.logEntry(item.entry))
 }
 
 // followAhead is how many entries of a stream wait for their client: each may have 64 KiB.
 const followAhead = 32
 
-// follow turns the store's iterator into a channel, which is closed when it ends; stop
-// ends it and waits until it has.
+// follow turns the store's iterator into a channel, which it closes at the end. Stop ends the
+// iteration and waits for its end.
 func (s *Server) follow(ctx context.Context, q api.LogQuery) (items <-chan logItem, stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	ch := make(chan logItem, followAhead)

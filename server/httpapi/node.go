@@ -1,7 +1,6 @@
 package httpapi
 
 import (
-	_ "embed"
 	"errors"
 	"net/http"
 	"os"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -40,7 +38,7 @@ func (s *Server) getNode(c *call) (*api.Node, error) {
 
 func (s *Server) tlsStatus(*call) (api.TLSStatus, error) { return s.cfg.TLS(), nil }
 
-// serveAsk tells a proxy such as Caddy whether to get a certificate for a host.
+// serveAsk tells a proxy such as Caddy whether it may get a certificate for a host.
 func (s *Server) serveAsk(c *call) error {
 	if host := c.args.text("domain"); !s.cfg.Serves(host) {
 		return api.Errorf(api.CodeNotFound, "nothing here has the host %q", clip(host))
@@ -67,7 +65,7 @@ func (s *Server) telemetry(c *call) (*api.Telemetry, error) {
 	}
 	for i := range c.view.Instances("") {
 		t.Instances++
-		t.ByState[s.fresh(i).State()]++
+		t.ByState[s.current(i).State()]++
 	}
 	families, err := s.cfg.Registry.Gather()
 	for _, f := range families { // what could be gathered, whatever could not
@@ -101,32 +99,13 @@ func sumFamily(out map[string]float64, f *dto.MetricFamily) {
 	}
 }
 
-func metricsHandler(cfg Config) http.Handler {
-	return promhttp.HandlerFor(cfg.Registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
-}
-
 func (s *Server) serveMetrics(c *call) error {
 	s.metrics.ServeHTTP(c.w, c.r)
 	return nil
 }
 
-//go:embed landing.html
-var landing []byte
-
-func (s *Server) serveLanding(c *call) error {
-	h := c.w.Header()
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'")
-	c.w.WriteHeader(http.StatusOK)
-	_, _ = c.w.Write(landing) // a client that left can't be told
-	return nil
-}
-
 func (s *Server) serveOpenAPI(c *call) error {
-	c.w.Header().Set("Content-Type", mediaJSON)
-	c.w.WriteHeader(http.StatusOK)
-	_, _ = c.w.Write(s.openapi) // a client that left can't be told
-	return nil
+	return send(c.w, mediaJSON, http.StatusOK, s.openapi)
 }
 
 // apiMetrics counts the API's own requests.

@@ -42,12 +42,12 @@ func (s *Server) putNode(c *call, req *api.NodeRequest) (*api.Node, error) {
 	return s.cfg.Members.Eligibility(c.ctx, n.ID, req.Eligibility, ifMatch)
 }
 
-func (s *Server) removeNode(c *call) (none, error) {
+func (s *Server) removeNode(c *call) error {
 	n, err := nodeIn(c.view, c.name)
 	if err != nil {
-		return none{}, err
+		return err
 	}
-	return none{}, s.cfg.Members.Remove(c.ctx, n.ID, c.args.flag("force"))
+	return s.cfg.Members.Remove(c.ctx, n.ID, c.args.flag("force"))
 }
 
 func (s *Server) promoteNode(c *call) (*api.Member, error) {
@@ -61,7 +61,7 @@ func (s *Server) promoteNode(c *call) (*api.Member, error) {
 	return memberIn(s.cluster(c).Members, n.ID)
 }
 
-// plan tells where instances would go if what the request holds were put first.
+// plan tells where instances would go if the request's objects were put first.
 func (s *Server) plan(c *call, req *api.PlanRequest) (api.PlanResult, error) {
 	for n, name := range req.Drain {
 		node, err := nodeIn(c.view, name)
@@ -79,7 +79,7 @@ func (s *Server) plan(c *call, req *api.PlanRequest) (api.PlanResult, error) {
 		if i == nil {
 			return api.PlanResult{}, &api.FieldError{Field: "instances", Got: "null", Want: "an instance"}
 		}
-		if err := pinned(c.view, i); err != nil {
+		if err := resolvePin(c.view, i); err != nil {
 			return api.PlanResult{}, err
 		}
 	}
@@ -90,8 +90,8 @@ func (s *Server) plan(c *call, req *api.PlanRequest) (api.PlanResult, error) {
 	return out, err
 }
 
-// pinned turns the name of the node that an instance is pinned to into the node's id.
-func pinned(view View, i *api.Instance) error {
+// resolvePin turns the name of the node that an instance is pinned to into the node's id.
+func resolvePin(view View, i *api.Instance) error {
 	if i.Pin == "" {
 		return nil
 	}
@@ -125,8 +125,8 @@ func memberIn(members []api.Member, name string) (*api.Member, error) {
 	return nodeNamed(all, func(m *api.Member) *api.Node { return &m.Node }, name)
 }
 
-// nodeNamed finds the one node that has a name. Only a node that is down can have the name of
-// another: the one that can be reached is meant.
+// nodeNamed finds a node by its name. A node that is down may share its name with another one; the
+// one that can be reached is meant.
 func nodeNamed[T any](all []T, node func(T) *api.Node, name string) (found T, err error) {
 	var names []string
 	matches, reachable := 0, 0
@@ -149,8 +149,5 @@ func nodeNamed[T any](all []T, node func(T) *api.Node, name string) (found T, er
 	case matches > 1:
 		return found, api.Errorf(api.CodeConflict, "%d nodes are called %q: name one by its id", matches, clip(name))
 	}
-	if near := closest(name, names); near != "" {
-		return found, api.Errorf(api.CodeNotFound, "no node %q; perhaps %q", clip(name), near)
-	}
-	return found, api.Errorf(api.CodeNotFound, "no node %q", clip(name))
+	return found, notFound("node", name, names)
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/auth"
 )
 
-// object is a JSON object; encoding/json writes its keys in order, so that the document
-// comes out the same every time.
+// object is a JSON object. encoding/json sorts its keys, so the document is the same every time.
 type object = map[string]any
 
 // apiVersion is the version of the API that the document describes.
@@ -75,6 +74,9 @@ func pathParams(path string) []any {
 		"arch":     {"type": "string", "description": "a processor architecture as Go calls it"},
 		"file":     {"type": "string", "description": "the name of a file that getProviderPackage tells"},
 		"host":     {"type": "string", "description": "the host of the provider's source address; any will do"},
+		"digest":   {"type": "string", "description": api.WantDigest},
+		"module":   {"type": "string", "description": "the name of a Terraform module, such as fleet"},
+		"release":  {"type": "string", "description": "a version of the module"},
 		"document": {"type": "string", "description": "VERSION.json"},
 	}
 	var out []any
@@ -91,6 +93,8 @@ func operation(e *endpoint, schemas *schemaSet) object {
 	success := object{"description": "Done", "headers": object{api.HeaderIndex: object{"$ref": "#/components/headers/Index"}}}
 	status := e.status
 	switch {
+	case e.upgrades():
+		success["description"] = "The connection is a WebSocket now"
 	case e.resp != nil || e.media != "":
 		media, schema := mediaJSON, object{}
 		if e.media != "" {
@@ -160,7 +164,7 @@ func describeParams(params []param) []any {
 	return out
 }
 
-// schemaSet collects the schemas of the named types that the document speaks about.
+// schemaSet collects the schemas of the named types in the document.
 type schemaSet struct{ out object }
 
 // of returns the schema of a type, by reference when it is a named struct.
@@ -207,7 +211,12 @@ func (s *schemaSet) fill(t reflect.Type, properties object, required *[]string) 
 		}
 		schema := s.of(f.typ)
 		if f.typ.Kind() == reflect.Pointer && f.typ.Elem().Kind() != reflect.Struct {
-			schema["type"] = []string{schema["type"].(string), "null"}
+			switch is := schema["type"].(type) {
+			case string:
+				schema["type"] = []string{is, "null"}
+			case []string:
+				schema["type"] = append(is, "null")
+			}
 		}
 		properties[f.name] = schema
 		if !f.optional {
@@ -249,8 +258,8 @@ func scalarSchema(t reflect.Type) object {
 	}
 }
 
-// enumOf lists the values of the closed sets of words. Codes and event types are open:
-// they grow, and clients must take what they don't know.
+// enumOf lists the values of a closed set of words; nil for other types. Codes and event types are
+// open sets: clients must accept values that they don't know.
 func enumOf(t reflect.Type) any {
 	switch t {
 	case reflect.TypeFor[api.State]():

@@ -14,44 +14,19 @@ import (
 // mediaPEM is the type of certificates.
 const mediaPEM = "application/x-pem-file"
 
-// Provider is the Terraform provider as packages, which may be made when they are first
-// asked for. Errors are *api.Error, or not for clients.
+// Provider hands out the packages of the Terraform provider. It may make them at the first request.
+// Clients see only errors that are *api.Error.
 type Provider interface {
 	Versions(ctx context.Context) (api.RegistryVersions, error)
 	Package(ctx context.Context, version, goos, goarch string) (api.RegistryPackage, error)
 	MirrorVersions(ctx context.Context) (api.MirrorVersions, error)
 	MirrorArchives(ctx context.Context, version string) (api.MirrorArchives, error)
-	// Open opens a file by the name that the others tell. The tag changes with what is in it.
+	// Open opens a file by a name that the other methods return. The tag changes with its content.
 	Open(ctx context.Context, name string) (content io.ReadSeekCloser, tag string, err error)
 }
 
-// noProvider is the Provider of a server that has none.
-type noProvider struct{}
-
-var errNoProvider = &api.Error{Code: api.CodeNotFound, Message: "this server hands out no Terraform provider"}
-
-func (noProvider) Versions(context.Context) (api.RegistryVersions, error) {
-	return api.RegistryVersions{}, errNoProvider
-}
-
-func (noProvider) Package(context.Context, string, string, string) (api.RegistryPackage, error) {
-	return api.RegistryPackage{}, errNoProvider
-}
-
-func (noProvider) MirrorVersions(context.Context) (api.MirrorVersions, error) {
-	return api.MirrorVersions{}, errNoProvider
-}
-
-func (noProvider) MirrorArchives(context.Context, string) (api.MirrorArchives, error) {
-	return api.MirrorArchives{}, errNoProvider
-}
-
-func (noProvider) Open(context.Context, string) (io.ReadSeekCloser, string, error) {
-	return nil, "", errNoProvider
-}
-
 func (s *Server) discoverRegistry(*call) (api.RegistryServices, error) {
-	return api.RegistryServices{Providers: api.RegistryProviders}, nil
+	return api.RegistryServices{Providers: api.RegistryProviders, Modules: api.RegistryModules}, nil
 }
 
 func (s *Server) providerVersions(c *call) (api.RegistryVersions, error) {
@@ -74,7 +49,7 @@ func (s *Server) mirrorArchives(c *call) (api.MirrorArchives, error) {
 	return s.cfg.Provider.MirrorArchives(c.ctx, version)
 }
 
-// serveProviderFile sends a file, or the part of it that the client has not got yet.
+// serveProviderFile sends a file, or the part of it that the client still lacks.
 func (s *Server) serveProviderFile(c *call) error {
 	content, tag, err := s.cfg.Provider.Open(c.ctx, c.name)
 	if err != nil {
@@ -98,8 +73,7 @@ func (s *Server) serveProviderFile(c *call) error {
 	return nil
 }
 
-// steadyWriter sends an answer to a client that may take any time, as long as it goes on
-// taking.
+// steadyWriter sends an answer to a client that may take any time, as long as it keeps reading.
 type steadyWriter struct {
 	http.ResponseWriter
 	w io.Writer
@@ -108,17 +82,13 @@ type steadyWriter struct {
 // Write implements io.Writer.
 func (s steadyWriter) Write(p []byte) (int, error) { return s.w.Write(p) }
 
-// serveCA sends what a client has to trust before it can use the TLS port: so anybody may
-// have it.
+// serveCA sends the cluster's CA to anybody: a client has to trust it before it can use the TLS
+// port.
 func (s *Server) serveCA(c *call) error {
 	ca := s.cfg.CA()
 	if len(ca) == 0 {
 		return errAlone
 	}
-	h := c.w.Header()
-	h.Set("Content-Type", mediaPEM)
-	h.Set("Content-Length", strconv.Itoa(len(ca)))
-	c.w.WriteHeader(http.StatusOK)
-	_, _ = c.w.Write(ca) // a client that left can't be told
-	return nil
+	c.w.Header().Set("Content-Length", strconv.Itoa(len(ca)))
+	return send(c.w, mediaPEM, http.StatusOK, ca)
 }

@@ -55,7 +55,7 @@ func (fakeProvider) Open(_ context.Context, name string) (io.ReadSeekCloser, str
 func TestProviderProtocols(t *testing.T) {
 	f := newFixture(t)
 	for _, tc := range []struct{ path, want string }{
-		{"/.well-known/terraform.json", `{"providers.v1":"/terraform/providers/v1/"}`},
+		{"/.well-known/terraform.json", `{"providers.v1":"/terraform/providers/v1/","modules.v1":"/terraform/modules/v1/"}`},
 		{"/terraform/providers/v1/tenement/ten/versions", `{"versions":[{"version":"1.2.3","protocols":["6.0"],"platforms":[{"os":"linux","arch":"amd64"}]}]}`},
 		{"/terraform/mirror/localhost:8443/tenement/ten/index.json", `{"versions":{"1.2.3":{}}}`},
 		{"/terraform/mirror/registry.terraform.io/tenement/ten/1.2.3.json", `{"archives":{"linux_amd64":{"url":"/x","hashes":["h1:a"]}}}`},

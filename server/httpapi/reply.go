@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"log/slog"
 	"math"
 	"net/http"
 	"reflect"
@@ -64,9 +63,9 @@ func (l list[T]) writeJSON(w io.Writer) error {
 // takeTimeout is how long a client may take for a part of an answer.
 const takeTimeout = 30 * time.Second
 
-// deadlineWriter gives every write a deadline, so that a client that stops reading holds
-// nothing for ever. The deadline is the connection's, so it is the real clock's; a writer
-// that has none does without.
+// deadlineWriter gives every write a deadline, so that a client that stops reading frees what it
+// holds. The connection enforces the deadline by the real clock. A writer without deadlines, as in
+// tests, gets none.
 type deadlineWriter struct {
 	w  io.Writer
 	rc *http.ResponseController
@@ -85,7 +84,7 @@ func (d *deadlineWriter) Write(p []byte) (int, error) {
 
 func (d *deadlineWriter) flush() error { return d.rc.Flush() }
 
-// done lifts the deadline from a connection that works: it may serve more requests.
+// done lifts the deadline: the connection may serve more requests.
 func (d *deadlineWriter) done() {
 	if d.flush() == nil {
 		_ = d.rc.SetWriteDeadline(time.Time{})
@@ -109,13 +108,22 @@ func writeAnswer(w *echo.Response, status int, answer any) error {
 	if r := revisionOf(answer); r > 0 {
 		w.Header().Set("ETag", strconv.Quote(uintText(r)))
 	}
+	return sendJSON(w, mediaJSON, max(status, http.StatusOK), answer)
+}
+
+func sendJSON(w *echo.Response, media string, status int, answer any) error {
 	body, err := json.Marshal(answer)
 	if err != nil {
 		return fmt.Errorf("encode answer: %w", err)
 	}
-	w.Header().Set("Content-Type", mediaJSON)
-	w.WriteHeader(max(status, http.StatusOK))
-	_, _ = w.Write(append(body, '\n')) // a client that left can't be told
+	return send(w, media, status, append(body, '\n'))
+}
+
+// send answers with a whole body. It returns no error: a client that left can't be told.
+func send(w *echo.Response, media string, status int, body []byte) error {
+	w.Header().Set("Content-Type", media)
+	w.WriteHeader(status)
+	_, _ = w.Write(body)
 	return nil
 }
 
@@ -125,6 +133,8 @@ func revisionOf(answer any) uint64 {
 	case *api.Service:
 		return v.Revision
 	case *api.Instance:
+		return v.Revision
+	case changedInstance:
 		return v.Revision
 	case *api.Fleet:
 		return v.Revision
@@ -141,17 +151,14 @@ func revisionOf(answer any) uint64 {
 	}
 }
 
-// toError gives any error its code and its text for the client. What is not meant for
-// clients, such as a broken disk, is CodeInternal and says nothing else.
+// toError returns the code and text of an error for the client. An error that clients must not see,
+// such as a broken disk, becomes CodeInternal without details.
 func toError(err error) *api.Error {
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code != api.CodeInternal {
 		return &api.Error{Code: e.Code, Message: err.Error(), Fields: e.Fields, RetryAfter: e.RetryAfter}
 	}
-	if fields, ok := errors.AsType[api.FieldErrors](err); ok {
+	if fields := api.FieldsOf(err); fields != nil {
 		return &api.Error{Code: api.CodeInvalid, Message: err.Error(), Fields: fields}
-	}
-	if field, ok := errors.AsType[*api.FieldError](err); ok {
-		return &api.Error{Code: api.CodeInvalid, Message: err.Error(), Fields: api.FieldErrors{*field}}
 	}
 	switch {
 	case errors.Is(err, echo.ErrNotFound):
@@ -206,17 +213,11 @@ func (s *Server) writeError(err error, ec echo.Context) {
 	if e.RetryAfter > 0 {
 		header.Set("Retry-After", strconv.Itoa(int(math.Ceil(e.RetryAfter.Std().Seconds()))))
 	}
-	body, err := json.Marshal(e.Problem(titles[e.Code]))
-	if err != nil {
-		body = []byte(`{"code":"internal","detail":"internal error"}`)
-	}
-	header.Set("Content-Type", api.ProblemType)
-	w.WriteHeader(e.Code.Status())
-	_, _ = w.Write(append(body, '\n')) // a client that left can't be told
+	_ = sendJSON(w, api.ProblemType, e.Code.Status(), dialectOf(ec).problem(e.Problem(titles[e.Code]))) // texts and numbers always encode
 }
 
-// panicked turns a handler's panic into an error. An answer that was begun is cut off, so
-// that nobody takes it for whole.
+// panicked turns a handler's panic into an error. It cuts off an answer that has begun, so that the
+// client sees that it is incomplete.
 func (s *Server) panicked(v any, c *call) error {
 	if v == http.ErrAbortHandler { //nolint:errorlint // panic values are compared, as net/http does
 		panic(v)
@@ -235,6 +236,7 @@ func (s *Server) router() *echo.Echo {
 	e.Logger.SetOutput(io.Discard)
 	e.IPExtractor = s.cfg.caller()
 	e.HTTPErrorHandler = s.writeError
+	e.Pre(stripOriginal)
 	e.Use(s.observe)
 	for i := range s.rows {
 		row := &s.rows[i]
@@ -250,8 +252,8 @@ func (s *Server) router() *echo.Echo {
 	return e
 }
 
-// observe wraps every request, those that no route matches included: headers common to
-// all answers, and the API's own metrics.
+// observe wraps every request, also those that no route matches. It sets the headers that all
+// answers have, and counts the API's own metrics.
 func (s *Server) observe(next echo.HandlerFunc) echo.HandlerFunc {
 	return func(ec echo.Context) error {
 		begin := time.Now()
@@ -278,13 +280,4 @@ func actionOf(ec echo.Context) string {
 		return row.name
 	}
 	return "none"
-}
-
-func attr(key string, value any) slog.Attr { return slog.Any(key, value) }
-
-func levelOf(err error) slog.Level {
-	if err != nil {
-		return slog.LevelWarn
-	}
-	return slog.LevelInfo
 }

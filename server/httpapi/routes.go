@@ -29,13 +29,10 @@ func (s *Server) getRoute(c *call) (*api.RouteStatus, error) {
 }
 
 func (s *Server) putRoute(c *call, r *api.Route) (*api.Route, error) {
-	if err := agree("name", &r.Name, c.name); err != nil {
+	if err := fillFromPath("name", &r.Name, c.name); err != nil {
 		return nil, err
 	}
-	ofClient(r, c.args.createKey())
-	if err := r.Validate(); err != nil {
-		return nil, err
-	}
+	onlyRouteSpec(r, c.args.createKey())
 	var revision uint64
 	cur, exists := c.view.Route(c.name)
 	if exists {
@@ -48,17 +45,17 @@ func (s *Server) putRoute(c *call, r *api.Route) (*api.Route, error) {
 	return s.cfg.Cluster.PutRoute(c.ctx, r, ifMatch)
 }
 
-func (s *Server) deleteRoute(c *call) (none, error) {
+func (s *Server) deleteRoute(c *call) error {
 	cur, err := routeIn(c.view, c.name)
 	if err != nil {
-		return none{}, err
+		return err
 	}
 	ifMatch, err := c.args.ifMatch(cur.Revision, true)
 	if err != nil {
-		return none{}, err
+		return err
 	}
 	_, err = s.cfg.Cluster.DeleteRoute(c.ctx, c.name, ifMatch)
-	return none{}, err
+	return err
 }
 
 func (s *Server) changeRoutes(c *call, r *api.RoutesRequest) (list[*api.Route], error) {
@@ -67,22 +64,17 @@ func (s *Server) changeRoutes(c *call, r *api.RoutesRequest) (list[*api.Route], 
 		if p := &r.Put[i]; p.IfMatch != nil && *p.IfMatch == 0 {
 			key = c.args.createKey()
 		}
-		ofClient(&r.Put[i].Route, key)
-	}
-	if err := r.Validate(); err != nil {
-		return nil, err
+		onlyRouteSpec(&r.Put[i].Route, key)
 	}
 	out, err := s.cfg.Cluster.ChangeRoutes(c.ctx, *r)
 	return list[*api.Route](slices.Values(out)), err
 }
 
-// ofClient leaves what the cluster writes out of a route: it is not the client's to set.
-func ofClient(r *api.Route, key string) {
+// onlyRouteSpec resets the fields of a route that the cluster writes.
+func onlyRouteSpec(r *api.Route, key string) {
 	r.Source, r.Revision, r.CreatedAt, r.UpdatedAt, r.CreateKey = api.SourceAPI, 0, time.Time{}, time.Time{}, key
-	r.SetDefaults()
 }
 
-// routeIn finds a route; without one the error suggests a similar name.
 func routeIn(view View, name string) (*api.Route, error) {
 	if r, ok := view.Route(name); ok {
 		return r, nil
@@ -91,13 +83,10 @@ func routeIn(view View, name string) (*api.Route, error) {
 	for r := range view.Routes() {
 		names = append(names, r.Name)
 	}
-	if near := closest(name, names); near != "" {
-		return nil, api.Errorf(api.CodeNotFound, "no route %q; perhaps %q", clip(name), near)
-	}
-	return nil, api.Errorf(api.CodeNotFound, "no route %q", clip(name))
+	return nil, notFound("route", name, names)
 }
 
-// routeStatus says what becomes of a route's requests, as far as the state tells.
+// routeStatus returns a route, and which share of its requests each backend gets.
 func routeStatus(view View, r *api.Route) *api.RouteStatus {
 	out := &api.RouteStatus{Route: *r, Effective: make([]api.BackendStatus, len(r.Backends))}
 	total := 0
@@ -140,7 +129,7 @@ func unready(view View, b *api.Backend) string {
 			return outOfTraffic(view, i)
 		}
 		if old := retired(view, b); len(old) > 0 {
-			return noneOf(view, slices.Values(old))
+			return whyNone(view, slices.Values(old))
 		}
 		if _, ok := view.Fleet(ref); ok {
 			return fmt.Sprintf("unknown: there is no instance %s, but a fleet of that name", ref)
@@ -150,12 +139,12 @@ func unready(view View, b *api.Backend) string {
 		ref := api.Ref{Service: b.Service, ID: b.Fleet}
 		f, ok := view.Fleet(ref)
 		if old := retired(view, b); !ok && len(old) > 0 {
-			return noneOf(view, slices.Values(old))
+			return whyNone(view, slices.Values(old))
 		}
 		if !ok {
 			return fmt.Sprintf("unknown: there is no fleet %s", ref)
 		}
-		return noneOf(view, func(yield func(*api.Instance) bool) {
+		return whyNone(view, func(yield func(*api.Instance) bool) {
 			for n := range f.Replicas {
 				if i, ok := view.Instance(f.Member(n)); ok && !yield(i) {
 					return
@@ -163,7 +152,7 @@ func unready(view View, b *api.Backend) string {
 			}
 		})
 	default:
-		return noneOf(view, func(yield func(*api.Instance) bool) {
+		return whyNone(view, func(yield func(*api.Instance) bool) {
 			for i := range view.Instances(b.Service) {
 				if i.EffectiveWeight() > 0 && !yield(i) {
 					return
@@ -183,8 +172,8 @@ func retired(view View, b *api.Backend) (old []*api.Instance) {
 	return old
 }
 
-// noneOf says why none of the instances takes requests; "" when one does.
-func noneOf(view View, instances iter.Seq[*api.Instance]) string {
+// whyNone says why none of the instances takes requests; "" when one does.
+func whyNone(view View, instances iter.Seq[*api.Instance]) string {
 	first := ""
 	for i := range instances {
 		why := outOfTraffic(view, i)
@@ -201,8 +190,8 @@ func noneOf(view View, instances iter.Seq[*api.Instance]) string {
 	return first
 }
 
-// outOfTraffic says why an instance gets no requests but those for its own host; "" when
-// it does.
+// outOfTraffic says why an instance gets no requests except those for its own host; "" if it gets
+// others too.
 func outOfTraffic(view View, i *api.Instance) string {
 	switch i.Desired {
 	case api.DesiredAsleep:

@@ -9,12 +9,11 @@ import (
 	"github.com/tenement-fleet/tenement/server/auth"
 )
 
-// seats bounds how much of something costly is under way at once, and how much of it for one
-// principal.
+// seats bounds how many costly requests of a kind run at once, in all and for each principal.
 type seats struct {
-	what string // for those who get none
-	// most is how many there are, tenant how many of them one tenant may have, and admin one
-	// token of an admin.
+	what string // the kind, for the error
+	// most is the number of seats. One tenant may take at most tenant of them, one token of an
+	// admin at most admin.
 	most, tenant, admin int
 
 	mu    sync.Mutex
@@ -23,11 +22,11 @@ type seats struct {
 	freed chan struct{} // closed when somebody leaves
 }
 
-// take takes a seat as soon as there is one, if that is within wait.
+// take takes a seat. It waits for a free one for as long as wait.
 func (s *seats) take(ctx context.Context, p auth.Principal, wait time.Duration) (leave func(), err error) {
 	who, own := p.TokenID, s.admin
 	if p.Role != api.RoleAdmin {
-		who, own = "tenant "+p.Tenant, s.tenant // who may have many tokens
+		who, own = "tenant "+p.Tenant, s.tenant // a tenant may have many tokens
 	}
 	var timeout <-chan time.Time
 	for {

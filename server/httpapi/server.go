@@ -14,6 +14,7 @@ import (
 
 	"github.com/labstack/echo/v4"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/time/rate"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -69,8 +70,13 @@ type Cluster interface {
 
 // Runtime is the instances, on whatever node they are.
 type Runtime interface {
+	Instances
 	// Observed is the freshest knowledge of an instance on this node.
 	Observed(ref api.Ref) (api.Observed, bool)
+}
+
+// Instances is the part of Runtime that runs on an instance's node.
+type Instances interface {
 	// Wake returns once the instance accepts connections.
 	Wake(ctx context.Context, ref api.Ref) error
 	// Sleep returns once the instance has no process, whatever is desired.
@@ -83,6 +89,13 @@ type Runtime interface {
 
 // Storage is what instances keep on disk, on whatever node; and what nobody owns there.
 type Storage interface {
+	Disk
+	// AdoptData returns once the instance has the data of a leftover.
+	AdoptData(ctx context.Context, ref api.Ref, from api.DataAdoption) error
+}
+
+// Disk is the part of Storage that each node does for its own disk.
+type Disk interface {
 	// Usages measures the data directories of all instances.
 	Usages(ctx context.Context) ([]api.Storage, error)
 	Leftovers(ctx context.Context) ([]api.Leftover, error)
@@ -92,8 +105,6 @@ type Storage interface {
 	CreateSnapshot(ctx context.Context, ref api.Ref, name string) (api.DataSnapshot, error)
 	RestoreData(ctx context.Context, ref api.Ref, name string) error
 	RemoveSnapshot(ctx context.Context, ref api.Ref, name string) error
-	// AdoptData returns once the instance has the data of a leftover.
-	AdoptData(ctx context.Context, ref api.Ref, from api.DataAdoption) error
 	// RemoveData removes all that there is of an instance that was removed, and returns it.
 	RemoveData(ctx context.Context, ref api.Ref) ([]api.Leftover, error)
 }
@@ -106,42 +117,62 @@ type Logs interface {
 	Follow(ctx context.Context, q api.LogQuery) iter.Seq2[api.LogEntry, error]
 }
 
-// Config is what a [Server] is made of. Optional fields say so.
+// Config is what a [Server] is made of. NodeID, Cluster, Runtime, Storage, Logs, Registry, Logger
+// and Now are required.
 type Config struct {
 	NodeID  string
-	Version string // optional
+	Version string
 	Cluster Cluster
 	Runtime Runtime
 	Storage Storage
+	Bundles Bundles
+	Backups Backups
 	Logs    Logs
-	// Members is the cluster's servers. Optional: without it the server is not part of a
-	// cluster, and says so.
 	Members Members
 	// Consistent returns a view that holds everything that was acknowledged by any node
-	// before the call. Optional: Cluster.View, which does on a single node.
+	// before the call.
 	Consistent func(ctx context.Context) (View, error)
 	// Stale reports whether the node has lost the leader, and since when it has heard of no
-	// change, zero if that is not known: what it reads may be old, and it can't write. Optional.
+	// change, zero if that is not known: what it reads may be old, and it can't write.
 	Stale func() (asOf time.Time, stale bool)
+	// DiffData compares an instance's present data with a directory of a node.
+	DiffData func(ctx context.Context, in *api.Instance, node, path string) ([]api.DataDifference, error)
+	// AsCaller makes the writes of a context those of who sent the request. Default: [auth.WithPrincipal].
+	AsCaller func(context.Context, auth.Principal) context.Context
+	// Routed returns once this node routes requests by the state at an index, or soon after that
+	// should have been so.
+	Routed func(ctx context.Context, index uint64)
 
 	Registry *prometheus.Registry
 	// MetricsPublic opens /metrics to callers without a token.
 	MetricsPublic bool
-	// TrustedProxies are the networks of proxies that are believed whom they ask for: else
-	// all who come through one would share the limit on failed logins. Optional.
+	// TrustedProxies are the networks of proxies whose X-Forwarded-For is believed: without it
+	// all clients of a proxy would share the limit on failed logins.
 	TrustedProxies []netip.Prefix
-	// Ready says why the node doesn't serve yet, or nil. Optional.
+	// Ready says why the node doesn't serve yet, or nil.
 	Ready func() error
-	// Upgrade hands the listeners to a new process. Optional.
+	// Upgrade hands the listeners to a new process.
 	Upgrade func(context.Context, api.UpgradeRequest) (api.UpgradeResult, error)
-	// Serves reports whether a host belongs to anything that there is. Optional.
+	// Serves reports whether a host belongs to anything that there is.
 	Serves func(host string) bool
-	// TLS tells about the node's certificates. Optional.
+	// TLS tells about the node's certificates.
 	TLS func() api.TLSStatus
-	// CA returns the certificates of the cluster's CA, as PEM. Optional.
+	// CA returns the certificates of the cluster's CA, as PEM.
 	CA func() []byte
-	// Provider is the Terraform provider that this server hands out. Optional.
+	// Provider is the Terraform provider that this server hands out.
 	Provider Provider
+	// Move returns once an instance has arrived on the node with that id; "" is the best other node.
+	Move func(ctx context.Context, ref api.Ref, to string) error
+	// Exec runs a command on whatever node has the instance.
+	Exec api.ExecFunc
+	// Jobs runs jobs and commands, and knows what became of them.
+	Jobs Jobs
+	// Activity asks all nodes about their instances with an id; "" is all.
+	Activity func(ctx context.Context, id string) []Activity
+	// Domain ends the programs' host names.
+	Domain string
+	// FromPerson reports whether a request over loopback comes from no instance.
+	FromPerson func(*http.Request) bool
 
 	Logger *slog.Logger
 	Now    func() time.Time
@@ -151,40 +182,12 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
+	c.setStandIns()
 	if c.Rand == nil {
 		c.Rand = rand.Reader
 	}
 	if c.MaxStreams == 0 {
 		c.MaxStreams = 1024
-	}
-	if c.Ready == nil {
-		c.Ready = func() error { return nil }
-	}
-	if c.Members == nil {
-		c.Members = alone{c}
-	}
-	if c.Consistent == nil {
-		c.Consistent = func(context.Context) (View, error) { return c.Cluster.View(), nil }
-	}
-	if c.Stale == nil {
-		c.Stale = func() (time.Time, bool) { return time.Time{}, false }
-	}
-	if c.Serves == nil {
-		c.Serves = func(string) bool { return false }
-	}
-	if c.TLS == nil {
-		c.TLS = func() api.TLSStatus { return api.TLSStatus{} }
-	}
-	if c.CA == nil {
-		c.CA = func() []byte { return nil }
-	}
-	if c.Provider == nil {
-		c.Provider = noProvider{}
-	}
-	if c.Upgrade == nil {
-		c.Upgrade = func(context.Context, api.UpgradeRequest) (api.UpgradeResult, error) {
-			return api.UpgradeResult{}, api.Errorf(api.CodeConflict, "this server cannot replace itself: restart it through its service manager")
-		}
 	}
 }
 
@@ -208,8 +211,8 @@ type Server struct {
 	refused *rate.Limiter // of the audit log
 	started time.Time
 
-	nowhere nowhere
-	checkup checkup
+	unplaced unplaced
+	health   healthCache
 
 	streams seats           // event and log streams and blocking queries
 	queries seats           // of logs, until their answers are taken
@@ -244,7 +247,7 @@ func New(cfg Config) (*Server, error) {
 	if err = cfg.Registry.Register(s.unwell()); err != nil {
 		return nil, err
 	}
-	s.metrics = metricsHandler(cfg)
+	s.metrics = promhttp.HandlerFor(cfg.Registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 	s.echo = s.router()
 	return s, nil
 }

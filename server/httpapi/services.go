@@ -25,7 +25,7 @@ func (s *Server) getService(c *call) (*api.Service, error) {
 	return redacted(serviceIn(c.view, c.name))
 }
 
-// redacted is a service as it is answered: no secret leaves by the API, whoever asks.
+// redacted returns a service without its secrets: the API answers these to nobody.
 func redacted(svc *api.Service, err error) (*api.Service, error) {
 	if err != nil {
 		return nil, err
@@ -33,13 +33,13 @@ func redacted(svc *api.Service, err error) (*api.Service, error) {
 	return svc.Redacted(), nil
 }
 
-// putService keeps the values of secret variables that are named without one: what was
-// read can be put back. Those that it keeps are the newest.
+// putService keeps the value of a secret variable that is named without one, so that what was read
+// can be put back. It keeps the newest value.
 func (s *Server) putService(c *call, svc *api.Service) (*api.Service, error) {
-	if err := agree("name", &svc.Name, c.name); err != nil {
+	if err := fillFromPath("name", &svc.Name, c.name); err != nil {
 		return nil, err
 	}
-	// What the cluster writes is not the client's to set.
+	// Clients can't set what the cluster writes.
 	svc.Source, svc.Revision, svc.CreatedAt, svc.UpdatedAt = api.SourceAPI, 0, time.Time{}, time.Time{}
 	svc.CreateKey = c.args.createKey()
 	svc.Rollout = nil
@@ -58,14 +58,10 @@ func (s *Server) putService(c *call, svc *api.Service) (*api.Service, error) {
 		var revision uint64
 		if exists {
 			if cur.Source == api.SourceFile {
-				return nil, ofFile("service " + c.name)
+				return nil, errInFile("service " + c.name)
 			}
 			revision = cur.Revision
 			next.KeepSecrets(cur)
-		}
-		next.SetDefaults()
-		if err := next.Validate(); err != nil {
-			return nil, err
 		}
 		ifMatch, err := c.args.ifMatch(revision, exists)
 		if err != nil {
@@ -82,23 +78,22 @@ func (s *Server) putService(c *call, svc *api.Service) (*api.Service, error) {
 	}
 }
 
-func (s *Server) deleteService(c *call) (none, error) {
+func (s *Server) deleteService(c *call) error {
 	cur, err := serviceIn(c.view, c.name)
 	if err != nil {
-		return none{}, err
+		return err
 	}
 	if cur.Source == api.SourceFile {
-		return none{}, ofFile("service " + c.name)
+		return errInFile("service " + c.name)
 	}
 	ifMatch, err := c.args.ifMatch(cur.Revision, true)
 	if err != nil {
-		return none{}, err
+		return err
 	}
 	_, err = s.cfg.Cluster.DeleteService(c.ctx, c.name, ifMatch)
-	return none{}, err
+	return err
 }
 
-// serviceIn finds a service; without one the error suggests a similar name.
 func serviceIn(view View, name string) (*api.Service, error) {
 	if svc, ok := view.Service(name); ok {
 		return svc, nil
@@ -107,14 +102,19 @@ func serviceIn(view View, name string) (*api.Service, error) {
 	for svc := range view.Services() {
 		names = append(names, svc.Name)
 	}
-	if near := closest(name, names); near != "" {
-		return nil, api.Errorf(api.CodeNotFound, "no service %q; perhaps %q", clip(name), near)
-	}
-	return nil, api.Errorf(api.CodeNotFound, "no service %q", clip(name))
+	return nil, notFound("service", name, names)
 }
 
-// agree fills a name in the body from the path, which has the last word.
-func agree(field string, got *string, want string) error {
+// notFound is the error for a name that nothing has. It suggests a similar one.
+func notFound(what, name string, known []string) error {
+	if near := closest(name, known); near != "" {
+		return api.Errorf(api.CodeNotFound, "no %s %q; perhaps %q", what, clip(name), near)
+	}
+	return api.Errorf(api.CodeNotFound, "no %s %q", what, clip(name))
+}
+
+// fillFromPath sets a name in the body to the one in the path. Another name there is an error.
+func fillFromPath(field string, got *string, want string) error {
 	if *got != "" && *got != want {
 		return &api.FieldError{Field: field, Got: clip(*got), Want: want + ", as in the path"}
 	}
@@ -122,21 +122,21 @@ func agree(field string, got *string, want string) error {
 	return nil
 }
 
-// ofFile refuses to change by API what tenement.toml would bring back.
-func ofFile(what string) error {
+// errInFile is the error of a change that tenement.toml would undo at the next start.
+func errInFile(what string) error {
 	return api.Errorf(api.CodeConflict, "%s is declared in tenement.toml: change it there", what)
 }
 
-// named checks a name in the body.
-func named(field, got string) *api.FieldError {
+// checkName checks a name in the body.
+func checkName(field, got string) *api.FieldError {
 	if api.ValidName(got) {
 		return nil
 	}
 	return &api.FieldError{Field: field, Got: clip(got), Want: wantName}
 }
 
-// allOf joins the checks that failed; nil when none did.
-func allOf(checks ...*api.FieldError) error {
+// joinErrors returns the errors of the checks that failed; nil if none did.
+func joinErrors(checks ...*api.FieldError) error {
 	var errs api.FieldErrors
 	for _, c := range checks {
 		if c != nil {

@@ -13,8 +13,8 @@ import (
 // mediaBinary is the type of a snapshot.
 const mediaBinary = "application/octet-stream"
 
-// saveSnapshot sends the whole state. If that fails on the way the answer is cut off, so
-// that nobody takes what came for whole.
+// saveSnapshot sends the whole state. After an error on the way it cuts the answer off, so that the
+// client sees that it is incomplete.
 func (s *Server) saveSnapshot(c *call) error {
 	h := c.w.Header()
 	h.Set("Content-Type", mediaBinary)
@@ -45,7 +45,7 @@ func (s *Server) restoreSnapshot(c *call) error {
 	}
 	body := &steadyBody{r: c.r.Body, rc: http.NewResponseController(c.w.Writer)}
 	if err := s.cfg.Members.RestoreSnapshot(c.ctx, body, c.args.flag("force")); err != nil {
-		if body.err != nil && api.CodeOf(err) == api.CodeInternal { // it is the client that is at fault
+		if body.err != nil && api.CodeOf(err) == api.CodeInternal { // the client's fault
 			return &api.FieldError{Field: "body", Got: clip(body.err.Error()), Want: "a snapshot that arrives whole"}
 		}
 		return err
@@ -54,16 +54,16 @@ func (s *Server) restoreSnapshot(c *call) error {
 	return nil
 }
 
-// steadyBody is a body of any length that may take any time, as long as it goes on coming.
+// steadyBody is a body of any length that may take any time, as long as more of it keeps coming.
 type steadyBody struct {
 	r   io.Reader
 	rc  *http.ResponseController
-	err error // that ended it early
+	err error // of a body that ended early
 }
 
 // Read implements io.Reader.
 func (b *steadyBody) Read(p []byte) (int, error) {
-	// The deadline is the connection's, so it is the real clock's.
+	// The connection enforces the deadline, by the real clock.
 	_ = b.rc.SetReadDeadline(time.Now().Add(bodyTimeout))
 	n, err := b.r.Read(p)
 	if err != nil && !errors.Is(err, io.EOF) {

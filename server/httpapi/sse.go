@@ -80,9 +80,9 @@ func (e *sse) write(b []byte) error {
 
 func (e *sse) flush() error { return e.out.flush() }
 
-// next flushes what was sent and waits for something from ch; ok is false when ch was
-// closed. It keeps the connection alive meanwhile, and returns an error when the stream
-// is over: the client left, its token was revoked, or the server closes.
+// next flushes what was sent and waits for a value from ch; ok is false when ch is closed. It keeps
+// the connection alive meanwhile. It returns an error when the stream is over: the client left, its
+// token was revoked, or the server closes.
 func next[T any](e *sse, ch <-chan T) (v T, ok bool, err error) {
 	if err := e.flush(); err != nil {
 		return v, false, err
@@ -110,9 +110,9 @@ func next[T any](e *sse, ch <-chan T) (v T, ok bool, err error) {
 	}
 }
 
-// streamEvents sends the changes of the state after ?index. A client that asks for more
-// than the node remembers is sent a resync event: it is to read the state again, and what
-// follows is what changed after the index that the event names.
+// streamEvents sends the changes of the state after ?index. If the node does not remember all of
+// them it sends a resync event: the client reads the state again, and gets the changes after the
+// index in that event.
 func (s *Server) streamEvents(c *call) error {
 	after := c.view.Index()
 	for _, name := range []string{"index", "Last-Event-ID"} {
@@ -135,24 +135,24 @@ func (s *Server) streamEvents(c *call) error {
 			view := s.cfg.Cluster.View()
 			after, changed = view.Index(), view.Changed()
 			if err := e.sendEvent(&api.Event{Index: after, Type: api.EventResync}, true); err != nil {
-				return ended(err)
+				return nil // a stream ends, and its status was sent long ago
 			}
 		}
 		for i := range events {
 			if err := e.sendEvent(&events[i], i+1 == len(events) || events[i+1].Index > events[i].Index); err != nil {
-				return ended(err)
+				return nil // a stream ends, and its status was sent long ago
 			}
 			after = events[i].Index
 		}
 		if _, _, err := next(e, changed); err != nil {
-			return ended(err)
+			return nil // a stream ends, and its status was sent long ago
 		}
 	}
 }
 
-// sendEvent sends one event. Only the last of those that share an index carries it as
-// its id, so that a client that reconnects between two of them is sent both again. For
-// clients an instance is gone when it is retired, and nothing becomes of it afterwards.
+// sendEvent sends one event. Of the events that share an index only the last has it as its id: a
+// client that reconnects between two of them gets both again. For clients a retired instance is
+// deleted, so later changes of it are not sent.
 func (e *sse) sendEvent(ev *api.Event, last bool) error {
 	if i := ev.Instance; i != nil && i.RetiredAt != nil {
 		if i.Revision != ev.Index || ev.Type != api.EventInstanceUpdated {
@@ -168,12 +168,11 @@ func (e *sse) sendEvent(ev *api.Event, last bool) error {
 	if ev.Token != nil {
 		shown.Token = ev.Token.Redacted()
 	}
+	if ev.Instance != nil {
+		shown.Instance = ev.Instance.Redacted()
+	}
 	if ev.Service != nil {
 		shown.Service = ev.Service.Redacted()
 	}
 	return e.send(id, string(ev.Type), &shown)
 }
-
-// ended drops the error that a stream ended with: its answer was begun long ago, and that
-// streams end is how they are.
-func ended(error) error { return nil }

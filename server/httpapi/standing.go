@@ -8,14 +8,15 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// forgivenSilence is how long nothing may have been heard of an instance before that is worth a
-// word: an election, a placement and the first report of one take less.
+// forgivenSilence is how long an instance may go without a report before its answer says so. An
+// election, a placement and the first report take less.
 const forgivenSilence = 5 * time.Second
 
-// fresh returns the instance as it stands: with what this node knows of its own, which the
-// cluster hears in the next batch of reports, and with the trouble that others' are in. The
-// instance itself is left as it is.
-func (s *Server) fresh(i *api.Instance) *api.Instance {
+// current returns the instance with the newest that is known of it: for one on this node what the
+// node has observed, which the cluster learns with the next batch of reports; for others the
+// trouble they are in. It leaves out the secrets, and changes a copy.
+func (s *Server) current(i *api.Instance) *api.Instance {
+	i = i.Redacted()
 	if i.Node == s.cfg.NodeID {
 		if o, ok := s.cfg.Runtime.Observed(i.Ref()); ok && o.Generation == i.Generation {
 			c := *i
@@ -32,7 +33,7 @@ func (s *Server) fresh(i *api.Instance) *api.Instance {
 	if i.Observed != nil {
 		o = *i.Observed
 	}
-	if trouble == api.TroubleWaiting { // what was observed, it was on another node
+	if trouble == api.TroubleWaiting { // the last report is of another node
 		o = api.Observed{State: api.StatePending, Generation: i.Generation}
 	}
 	o.Trouble, o.Reason, o.Healthy = trouble, why, false
@@ -40,20 +41,20 @@ func (s *Server) fresh(i *api.Instance) *api.Instance {
 	return &c
 }
 
-// trouble says why an instance is not as its state says, in a word and in several.
+// trouble says why an instance is not as its state says: a word and a reason.
 func (s *Server) trouble(i *api.Instance) (api.Trouble, string) {
 	if i.Node == "" {
 		if i.Desired != api.DesiredRunning {
 			return "", ""
 		}
-		why := s.nowhere.why(s, i)
+		why := s.unplaced.why(s, i)
 		if why == "" {
 			return "", ""
 		}
 		return api.TroubleWaiting, why
 	}
 	on := i.Node
-	if i.Previous != nil { // which serves until the new one does
+	if i.Previous != nil { // this node serves until the new one does
 		on = i.Previous.Node
 	}
 	v := s.cfg.Cluster.View()
@@ -62,7 +63,7 @@ func (s *Server) trouble(i *api.Instance) (api.Trouble, string) {
 	switch {
 	case !known:
 		return api.TroubleLost, "its node is gone"
-	case !n.Reachable() && svc != nil && i.DataAt() == n.ID && i.BoundToData(svc):
+	case !n.Reachable() && svc != nil && i.DataAt() == n.ID && i.BoundToData(svc) && !failsOver(v, svc, i, n):
 		return api.TroubleLost, api.WaitsFor(n)
 	case !n.Reachable():
 		why := fmt.Sprintf("its node %s is %s", n.Name, n.Status)
@@ -84,9 +85,9 @@ func (s *Server) trouble(i *api.Instance) (api.Trouble, string) {
 	}
 }
 
-// nowhere remembers why instances are on no node. To find out is to plan, which takes too long
-// to do it for each.
-type nowhere struct {
+// unplaced remembers why instances are on no node. A plan tells, and takes too long to make one for
+// each instance.
+type unplaced struct {
 	mu  sync.Mutex
 	at  time.Time
 	all map[api.Ref]string
@@ -96,7 +97,7 @@ type nowhere struct {
 const planAgain = time.Second
 
 // why says why an instance is on no node; "" when it is about to get one.
-func (n *nowhere) why(s *Server, i *api.Instance) string {
+func (n *unplaced) why(s *Server, i *api.Instance) string {
 	now := s.cfg.Now()
 	if now.Sub(i.CreatedAt) < planAgain {
 		return ""

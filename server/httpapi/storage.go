@@ -20,12 +20,15 @@ func (s *Server) getStorage(c *call) (*api.Storage, error) {
 		return nil, err
 	}
 	u.Service, u.ID = c.ref.Service, c.ref.ID
-	compareQuota(&u, svc)
+	compareQuota(c.view, &u, svc)
 	return &u, nil
 }
 
-// compareQuota says what the service allows beside what is used.
-func compareQuota(u *api.Storage, svc *api.Service) {
+// compareQuota adds the quota of the instance or its service, and whether the data exceed it.
+func compareQuota(view View, u *api.Storage, svc *api.Service) {
+	if i, ok := view.Instance(api.Ref{Service: u.Service, ID: u.ID}); ok {
+		svc = i.Settings.Over(svc)
+	}
 	u.Quota, u.Persist = svc.StorageQuota, svc.Persist()
 	u.Over = u.Quota > 0 && u.Used > u.Quota
 }
@@ -44,7 +47,7 @@ func (s *Server) listStorage(c *call) (list[api.Storage], error) {
 			if !ok {
 				continue // removed meanwhile
 			}
-			if compareQuota(&u, svc); !yield(u) {
+			if compareQuota(c.view, &u, svc); !yield(u) {
 				return
 			}
 		}
@@ -80,8 +83,8 @@ func (s *Server) adoptData(c *call, req *api.DataAdoption) (*api.Instance, error
 	return s.getInstance(c)
 }
 
-// removeData removes what there is of an instance that was removed; missing is the error when
-// that is nothing.
+// removeData removes the data of an instance that was removed. Missing is the error if there are
+// none.
 func (s *Server) removeData(c *call, missing error) error {
 	removed, err := s.cfg.Storage.RemoveData(c.ctx, c.ref)
 	if err == nil && len(removed) == 0 {
@@ -115,16 +118,16 @@ func (s *Server) createSnapshot(c *call, req *api.DataSnapshotRequest) (*api.Dat
 	return &made, err
 }
 
-func (s *Server) restoreData(c *call) (*none, error) {
+func (s *Server) restoreData(c *call) error {
 	if _, err := instanceIn(c.view, c.ref); err != nil {
-		return nil, err
+		return err
 	}
-	return nil, s.cfg.Storage.RestoreData(c.ctx, c.ref, c.name)
+	return s.cfg.Storage.RestoreData(c.ctx, c.ref, c.name)
 }
 
-func (s *Server) deleteSnapshot(c *call) (*none, error) {
+func (s *Server) deleteSnapshot(c *call) error {
 	if _, err := instanceIn(c.view, c.ref); err != nil {
-		return nil, err
+		return err
 	}
-	return nil, s.cfg.Storage.RemoveSnapshot(c.ctx, c.ref, c.name)
+	return s.cfg.Storage.RemoveSnapshot(c.ctx, c.ref, c.name)
 }

@@ -19,7 +19,7 @@ type endpoint struct {
 }
 
 // mutates reports whether the endpoint changes anything, and so is audited.
-func (e *endpoint) mutates() bool { return e.method != "GET" && !e.dry }
+func (e *endpoint) mutates() bool { return e.method != "GET" && !e.dry || e.upgrades() }
 
 // blocks reports whether the endpoint takes ?index and ?wait.
 func (e *endpoint) blocks() bool {
@@ -30,7 +30,7 @@ const admin, tenant, public = auth.AccessAdmin, auth.AccessTenant, auth.AccessPu
 
 // table is every endpoint of the API.
 func table(metricsPublic bool) []endpoint {
-	return slices.Concat(serverTable(metricsPublic), objectTable(), storageTable(), clusterTable(), providerTable())
+	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), clusterTable(), providerTable())
 }
 
 // serverTable is what is about the node that answers.
@@ -60,7 +60,7 @@ func serverTable(metricsPublic bool) []endpoint {
 		{"GET", "/api/tokens", admin, "listTokens", "All tokens, without their secrets", blockParams(), read((*Server).listTokens)},
 		{"POST", "/api/tokens", admin, "createToken", "Make a token; the answer tells its secret, once", nil, created(write((*Server).createToken))},
 		{"PUT", "/api/tokens/{id}", admin, "putToken", "Make a token of a secret that the server is not told, or change a token", createParams(), write((*Server).putToken)},
-		{"DELETE", "/api/tokens/{id}", admin, "deleteToken", "Revoke a token", nil, read((*Server).deleteToken)},
+		{"DELETE", "/api/tokens/{id}", admin, "deleteToken", "Revoke a token", nil, act((*Server).deleteToken)},
 	}
 }
 
@@ -94,14 +94,16 @@ func objectTable() []endpoint {
 		{"GET", "/api/services", admin, "listServices", "All services, by name", slices.Concat(rolling, block), read((*Server).listServices)},
 		{"GET", "/api/services/{name}", admin, "getService", "One service", block, read((*Server).getService)},
 		{"PUT", "/api/services/{name}", admin, "putService", "Create or change a service", create, write((*Server).putService)},
-		{"DELETE", "/api/services/{name}", admin, "deleteService", "Remove a service and its instances", ifMatch, read((*Server).deleteService)},
+		{"DELETE", "/api/services/{name}", admin, "deleteService", "Remove a service and its instances", ifMatch, act((*Server).deleteService)},
 
 		{"GET", "/api/instances", tenant, "listInstances", "All instances, by name", slices.Concat(live, block), read((*Server).listInstances)},
 		{"GET", "/api/instances/{instance}", tenant, "getInstance", "One instance", block, read((*Server).getInstance)},
-		{"PUT", "/api/instances/{instance}", admin, "putInstance", "Create or change an instance, without waiting", slices.Concat(fresh, create), write((*Server).putInstance)},
+		{"PUT", "/api/instances/{instance}", admin, "putInstance", "Create or change an instance, without waiting", slices.Concat(fresh, create), ignoringOriginal(write((*Server).putInstance))},
 		{"DELETE", "/api/instances/{instance}", admin, "stopInstance", "Put an instance to sleep, hold it down, or remove it", slices.Concat(stop, ifMatch), read((*Server).stopInstance)},
 		{"POST", "/api/instances/{instance}/restart", admin, "restartInstance", "Restart; answers once it accepts connections", nil, read((*Server).restartInstance)},
+		{"GET", "/api/instances/{instance}/exec", admin, "execCommand", "Run a command in an instance's surroundings (WebSocket)", nil, socket((*Server).execCommand)},
 		{"PUT", "/api/instances/{instance}/weight", admin, "setWeight", "Set the share of weighted traffic", ifMatch, write((*Server).setWeight)},
+		{"PATCH", "/api/instances/{instance}/settings", admin, "changeSettings", "Change some of an instance's own variables and limits, without waiting for its restart", ifMatch, write((*Server).changeSettings)},
 		{"GET", "/api/instances/{instance}/health", tenant, "getHealth", "What the last health checks found", block, read((*Server).getHealth)},
 		{"GET", "/api/instances/{instance}/storage", admin, "getStorage", "Bytes in the data directory, and the quota", nil, read((*Server).getStorage)},
 
@@ -112,13 +114,13 @@ func objectTable() []endpoint {
 		{"GET", "/api/fleets", admin, "listFleets", "All fleets, by name", slices.Concat(ofService, block), read((*Server).listFleets)},
 		{"GET", "/api/fleets/{fleet}", admin, "getFleet", "One fleet", block, read((*Server).getFleet)},
 		{"PUT", "/api/fleets/{fleet}", admin, "putFleet", "Create, change or scale a fleet, without waiting", create, write((*Server).putFleet)},
-		{"DELETE", "/api/fleets/{fleet}", admin, "deleteFleet", "Remove a fleet and its instances", append(matchParam(), end), read((*Server).deleteFleet)},
+		{"DELETE", "/api/fleets/{fleet}", admin, "deleteFleet", "Remove a fleet and its instances", append(matchParam(), end), act((*Server).deleteFleet)},
 
 		{"GET", "/api/routes", admin, "listRoutes", "All routes, by name, and what becomes of their requests now", block, read((*Server).listRoutes)},
 		{"POST", "/api/routes", admin, "changeRoutes", "Make, change and remove several routes in one step: hosts and paths may change hands", keyParam(), write((*Server).changeRoutes)},
 		{"GET", "/api/routes/{name}", admin, "getRoute", "One route, and what becomes of its requests now", block, read((*Server).getRoute)},
 		{"PUT", "/api/routes/{name}", admin, "putRoute", "Create or change a route", create, write((*Server).putRoute)},
-		{"DELETE", "/api/routes/{name}", admin, "deleteRoute", "Remove a route", ifMatch, read((*Server).deleteRoute)},
+		{"DELETE", "/api/routes/{name}", admin, "deleteRoute", "Remove a route", ifMatch, act((*Server).deleteRoute)},
 	}
 }
 
@@ -127,13 +129,16 @@ func storageTable() []endpoint {
 	const snapshots = "/api/instances/{instance}/snapshots"
 	return []endpoint{
 		{"GET", "/api/storage", admin, "listStorage", "What every instance has in its data directory, by name", nil, read((*Server).listStorage)},
+		{"GET", "/api/storage/replicas", admin, "listReplicas", "Which servers keep a replica of which instance", nil, read((*Server).listReplicas)},
 		{"GET", "/api/storage/leftovers", admin, "listLeftovers", "What belongs to no instance on the nodes' disks", nil, read((*Server).listLeftovers)},
 		{"POST", "/api/storage/gc", admin, "removeLeftovers", "Remove leftovers; answers with what was removed", nil, write((*Server).removeLeftovers)},
+		{"POST", "/api/instances/{instance}/migrate", admin, "moveInstance", "Move an instance and its data to another node; answers once it has arrived", nil, write((*Server).moveInstance)},
 		{"POST", "/api/instances/{instance}/adopt", admin, "adoptData", "Have an instance go on with data of its name that are a leftover; what it has now becomes one", nil, write((*Server).adoptData)},
+		{"GET", "/api/instances/{instance}/diff", admin, "diffData", "The files that differ between an instance's present data and a leftover of its name", diffParams(), read((*Server).diffData)},
 		{"GET", snapshots, admin, "listDataSnapshots", "The snapshots of an instance's data on its node, oldest first", nil, read((*Server).listSnapshots)},
 		{"POST", snapshots, admin, "createDataSnapshot", "Copy an instance's data; it is stopped for as long", nil, created(optional(write((*Server).createSnapshot)))},
-		{"POST", snapshots + "/{name}/restore", admin, "restoreDataSnapshot", "Put a snapshot in the place of an instance's data", nil, read((*Server).restoreData)},
-		{"DELETE", snapshots + "/{name}", admin, "deleteDataSnapshot", "Remove a snapshot", nil, read((*Server).deleteSnapshot)},
+		{"POST", snapshots + "/{name}/restore", admin, "restoreDataSnapshot", "Put a snapshot in the place of an instance's data", nil, act((*Server).restoreData)},
+		{"DELETE", snapshots + "/{name}", admin, "deleteDataSnapshot", "Remove a snapshot", nil, act((*Server).deleteSnapshot)},
 	}
 }
 
@@ -150,13 +155,13 @@ func clusterTable() []endpoint {
 		{"GET", "/api/nodes", admin, "listNodes", "The members of the cluster, by name", block, read((*Server).listNodes)},
 		{"GET", "/api/nodes/{node}", admin, "getMember", "One member", block, read((*Server).getMember)},
 		{"PUT", "/api/nodes/{node}", admin, "putNode", "Cordon or drain a node, or make it eligible again", matchParam(), write((*Server).putNode)},
-		{"DELETE", "/api/nodes/{node}", admin, "removeNode", "Take a node out of the cluster for good", remove, read((*Server).removeNode)},
+		{"DELETE", "/api/nodes/{node}", admin, "removeNode", "Take a node out of the cluster for good", remove, act((*Server).removeNode)},
 		{"POST", "/api/nodes/{node}/promote", admin, "promoteNode", "Give a node a vote", nil, read((*Server).promoteNode)},
 		{"POST", "/api/plan", admin, "plan", "Where would instances go, and why? Changes nothing", nil, dry(optional(write((*Server).plan)))},
 
 		{"GET", "/api/join-tokens", admin, "listJoinTokens", "All join tokens, without their secrets", block, read((*Server).listJoinTokens)},
 		{"POST", "/api/join-tokens", admin, "createJoinToken", "Make a join token; the answer tells it, once", nil, created(optional(write((*Server).createJoinToken)))},
-		{"DELETE", "/api/join-tokens/{id}", admin, "deleteJoinToken", "Revoke a join token", nil, read((*Server).deleteJoinToken)},
+		{"DELETE", "/api/join-tokens/{id}", admin, "deleteJoinToken", "Revoke a join token", nil, act((*Server).deleteJoinToken)},
 		{"GET", "/api/secret", admin, "getSecret", "How far the rotation of the cluster's secret is", block, read((*Server).getSecret)},
 		{"POST", "/api/secret/rotate", admin, "rotateSecret", "Begin to rotate the cluster's secret", nil, accepted(read((*Server).rotateSecret))},
 		{"GET", "/api/cluster/snapshot", admin, "saveSnapshot", "The whole state, to be kept", nil, raw(mediaBinary, (*Server).saveSnapshot)},
@@ -164,20 +169,24 @@ func clusterTable() []endpoint {
 	}
 }
 
-// providerTable is what Terraform asks for by itself. It sends no token for the packages,
-// so that none of it takes one.
+// providerTable is what Terraform asks for by itself. These endpoints take no token: Terraform
+// sends none for the packages.
 func providerTable() []endpoint {
 	const (
 		versions = api.RegistryProviders + "tenement/ten"
 		mirror   = api.RegistryMirror + "{host}/tenement/ten"
+		module   = api.RegistryModules + "tenement/{module}/ten"
 	)
 	return []endpoint{
-		{"GET", "/.well-known/terraform.json", public, "discoverRegistry", "Where Terraform finds the provider registry", nil, read((*Server).discoverRegistry)},
+		{"GET", "/.well-known/terraform.json", public, "discoverRegistry", "Where Terraform finds the provider and the modules", nil, read((*Server).discoverRegistry)},
 		{"GET", versions + "/versions", public, "listProviderVersions", "The versions of the Terraform provider that this server has", nil, read((*Server).providerVersions)},
 		{"GET", versions + "/{version}/download/{os}/{arch}", public, "getProviderPackage", "Where a package of the provider is, and how it is signed", nil, read((*Server).providerPackage)},
 		{"GET", api.RegistryFiles + "{file}", public, "getProviderFile", "A package of the provider, its checksums or their signature", nil, raw(mediaBinary, (*Server).serveProviderFile)},
 		{"GET", mirror + "/index.json", public, "listMirrorVersions", "As a network mirror: the versions that there are", nil, read((*Server).mirrorVersions)},
 		{"GET", mirror + "/{document}", public, "getMirrorArchives", "As a network mirror: the packages of one version", nil, read((*Server).mirrorArchives)},
+		{"GET", module + "/versions", public, "listModuleVersions", "The version of a Terraform module that this server has", nil, read((*Server).moduleVersions)},
+		{"GET", module + "/{release}/download", public, "locateModule", "Where a module's archive is, in X-Terraform-Get", nil, act((*Server).locateModule)},
+		{"GET", module + "/{release}/module.zip", public, "getModule", "A module that takes its provider from this cluster", nil, raw(mediaBinary, (*Server).serveModule)},
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/auth"
+	"github.com/tenement-fleet/tenement/terraform/modules"
 )
 
 var roles = []string{"", "bad token", "tenant alice", "tenant bob", "admin", "local"}
@@ -36,31 +37,45 @@ func expect(access auth.Access, role, object string) (status int) {
 
 // bodies that the endpoints accept.
 var goodBodies = map[string]string{
-	"putService":   `{"command":"serve --fast"}`,
-	"putInstance":  `{"weight":7}`,
-	"setWeight":    `{"weight":7}`,
+	"putService":  `{"command":"serve --fast"}`,
+	"putInstance": `{"weight":7}`,
+	"setWeight":   `{"weight":7}`,
+
+	"changeSettings": `{"env":{"A":"1"}}`,
+
 	"spawn":        `{"process":"notes","id":"carol"}`,
 	"deploy":       `{"process":"notes","version":"v2"}`,
 	"route":        `{"process":"notes","from":"bob","to":"alice"}`,
 	"createToken":  `{"tenant":"carol"}`,
 	"putToken":     `{"tenant":"bob","description":"other"}`,
 	"upgrade":      `{}`,
+	"startRun":     `{"service":"notes","job":"report"}`,
 	"putFleet":     `{"replicas":2}`,
 	"changeRoutes": `{"delete":[{"name":"notes"}]}`,
 	"putRoute":     `{"hosts":["shop.test"],"backends":[{"service":"notes"}]}`,
 	"putNode":      `{"eligibility":"draining"}`,
 	"plan":         `{"drain":["one"]}`,
 
-	"createJoinToken": `{"expires_in":"1h"}`,
-	"restoreSnapshot": "a snapshot",
-	"removeLeftovers": `{"leftovers":[]}`,
-	"adoptData":       `{"node":"one","path":"notes/alice"}`,
+	"changeService":  `{"env":{"A":"1"}}`,
+	"steerRollout":   `{"action":"pause"}`,
+	"deployInstance": `{"bundle":"sha256:` + strings.Repeat("0", 64) + `"}`,
+
+	"createJoinToken":   `{"expires_in":"1h"}`,
+	"restoreSnapshot":   "a snapshot",
+	"removeLeftovers":   `{"leftovers":[]}`,
+	"findMissingChunks": `{"chunks":[]}`,
+	"putBundle":         `{"files":1}`,
+	"moveInstance":      `{"to":"one"}`,
+	"putBackupPlan":     `{"to":"/b"}`,
+	"restoreBackup":     `{}`,
+	"adoptData":         `{"node":"one","path":"notes/alice"}`,
 }
 
 // goodPath fills in what there is.
 var goodPath = strings.NewReplacer(
 	"{name}", "notes", "{instance}", "notes:alice", "{fleet}", "notes:many", "{node}", "two",
 	"{version}", "1.2.3", "{os}", "linux", "{arch}", "amd64", "{host}", "localhost:8443", "{document}", "1.2.3.json", "{file}", "a.zip",
+	"{digest}", "sha256:0", "{module}", "fleet", "{release}", modules.Version,
 )
 
 // TestRoutesByRole tries every endpoint as everybody. What is let through must work;
@@ -110,6 +125,9 @@ func testRouteByRole(t *testing.T, e *endpoint, path, role, object string) {
 	before := f.cluster.View().Index()
 	w := f.do(r.WithContext(ctx))
 	want := expect(e.access, role, object)
+	if e.upgrades() && want == 200 {
+		want = 400 // the request is no WebSocket
+	}
 	if e.name == "getClusterHealth" { // the fixture has a node that is down
 		want = 503
 		if role == "bad token" {
@@ -169,7 +187,7 @@ func TestTableIsComplete(t *testing.T) {
 		"GET /", "GET /health", "GET /health/cluster", "GET /metrics", "GET /api/openapi.json", "GET /api/telemetry", "GET /api/tls/status", "GET /api/tls/ask", "GET /api/node",
 		"POST /api/upgrade", "GET /api/services", "GET /api/services/{name}", "PUT /api/services/{name}", "DELETE /api/services/{name}",
 		"GET /api/instances", "GET /api/instances/{instance}", "PUT /api/instances/{instance}", "DELETE /api/instances/{instance}",
-		"POST /api/instances/{instance}/restart", "POST /api/instances/{instance}/adopt", "PUT /api/instances/{instance}/weight", "GET /api/instances/{instance}/health",
+		"POST /api/instances/{instance}/restart", "POST /api/instances/{instance}/migrate", "POST /api/instances/{instance}/adopt", "PUT /api/instances/{instance}/weight", "GET /api/instances/{instance}/health",
 		"GET /api/instances/{instance}/storage", "POST /api/instances/spawn", "POST /api/deploy", "POST /api/route", "GET /api/logs",
 		"GET /api/logs/stream", "GET /api/events", "GET /api/tokens", "POST /api/tokens", "PUT /api/tokens/{id}", "DELETE /api/tokens/{id}",
 		"GET /api/cluster", "GET /api/nodes", "GET /api/nodes/{node}", "PUT /api/nodes/{node}", "DELETE /api/nodes/{node}",
@@ -177,12 +195,19 @@ func TestTableIsComplete(t *testing.T) {
 		"DELETE /api/fleets/{fleet}", "GET /api/join-tokens", "POST /api/join-tokens", "DELETE /api/join-tokens/{id}",
 		"GET /api/secret", "POST /api/secret/rotate", "GET /api/cluster/snapshot", "POST /api/cluster/snapshot",
 		"GET /api/routes", "POST /api/routes", "GET /api/routes/{name}", "PUT /api/routes/{name}", "DELETE /api/routes/{name}",
-		"GET /api/storage", "GET /api/storage/leftovers", "POST /api/storage/gc",
+		"POST /api/chunks/missing", "POST /api/chunks", "PUT /api/bundles/{digest}", "GET /api/bundles", "GET /api/bundles/{digest}", "POST /api/bundles/gc",
+		"GET /api/backup", "PUT /api/backup", "DELETE /api/backup", "GET /api/backups", "POST /api/backups", "POST /api/restore",
+		"GET /api/services/{name}/history", "POST /api/services/{name}/deploy", "POST /api/services/{name}/rollback",
+		"POST /api/services/{name}/rollout", "POST /api/instances/{instance}/deploy", "PATCH /api/instances/{instance}/settings",
+		"GET /api/storage", "GET /api/storage/replicas", "GET /api/storage/leftovers", "POST /api/storage/gc", "GET /api/instances/{instance}/diff",
+		"GET /api/jobs", "GET /api/runs", "POST /api/runs", "GET /api/runs/{id}", "GET /api/runs/{id}/output", "POST /api/runs/{id}/cancel",
 		"GET /api/instances/{instance}/snapshots", "POST /api/instances/{instance}/snapshots",
 		"POST /api/instances/{instance}/snapshots/{name}/restore", "DELETE /api/instances/{instance}/snapshots/{name}",
 		"GET /api/cluster/ca", "GET /.well-known/terraform.json", "GET /terraform/providers/v1/tenement/ten/versions",
 		"GET /terraform/providers/v1/tenement/ten/{version}/download/{os}/{arch}", "GET /terraform/files/{file}",
 		"GET /terraform/mirror/{host}/tenement/ten/index.json", "GET /terraform/mirror/{host}/tenement/ten/{document}",
+		"GET /api/instances/{instance}/exec", "GET /terraform/modules/v1/tenement/{module}/ten/versions",
+		"GET /terraform/modules/v1/tenement/{module}/ten/{release}/download", "GET /terraform/modules/v1/tenement/{module}/ten/{release}/module.zip",
 	}
 	var got []string
 	tenant, public := []string{}, []string{}
@@ -205,7 +230,7 @@ func TestTableIsComplete(t *testing.T) {
 	}
 	if want := []string{
 		"getLanding", "getServerHealth", "getClusterHealth", "getOpenAPI", "askCertificate", "getCA", "discoverRegistry", "listProviderVersions", "getProviderPackage",
-		"getProviderFile", "listMirrorVersions", "getMirrorArchives",
+		"getProviderFile", "listMirrorVersions", "getMirrorArchives", "listModuleVersions", "locateModule", "getModule",
 	}; !slices.Equal(public, want) {
 		t.Errorf("public: %q, want %q", public, want)
 	}
@@ -256,7 +281,7 @@ func TestTenantSeesOnlyItsOwn(t *testing.T) {
 func TestHead(t *testing.T) {
 	f := newFixture(t)
 	for _, e := range table(false) {
-		if e.method != "GET" {
+		if e.method != "GET" || e.upgrades() {
 			continue
 		}
 		path := goodPath.Replace(e.path)
@@ -271,7 +296,7 @@ func TestHead(t *testing.T) {
 			t.Fatal(err)
 		}
 		closeNow(t, resp.Body)
-		if resp.StatusCode != 200 && e.name != "getClusterHealth" {
+		if resp.StatusCode/100 != 2 && e.name != "getClusterHealth" {
 			t.Errorf("HEAD %s: got %d", path, resp.StatusCode)
 		}
 		srv.Close()

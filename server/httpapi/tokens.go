@@ -10,15 +10,15 @@ import (
 func (s *Server) listTokens(c *call) (list[*api.Token], error) {
 	return func(yield func(*api.Token) bool) {
 		for t := range c.view.Tokens() {
-			if !yield(s.shown(t)) {
+			if !yield(s.tokenAnswer(t)) {
 				return
 			}
 		}
 	}, nil
 }
 
-// shown returns a token as answers show it.
-func (s *Server) shown(t *api.Token) *api.Token {
+// tokenAnswer returns a token as answers show it.
+func (s *Server) tokenAnswer(t *api.Token) *api.Token {
 	t = t.Redacted()
 	t.LastUsedAt = s.auth.LastUsed(t.ID)
 	return t
@@ -39,18 +39,14 @@ func (s *Server) createToken(c *call, req *api.TokenRequest) (*api.CreatedToken,
 		ID: id, Role: req.Role, Tenant: req.Tenant, Description: req.Description,
 		SHA256: hash[:], CreatedAt: now.UTC(), ExpiresAt: expires,
 	}
-	t.SetDefaults()
-	if err := t.Validate(); err != nil {
-		return nil, err
-	}
 	if t, err = s.cfg.Cluster.PutToken(c.ctx, t, nil); err != nil {
 		return nil, err
 	}
 	return &api.CreatedToken{Token: *t.Redacted(), Secret: secret}, nil
 }
 
-// putToken makes a token of a secret that the client has made, or gives one that there is
-// other rights and another end. Without If-Match it may be repeated.
+// putToken makes a token for a secret that the client has made, or changes the rights and the end
+// of an existing token. Without If-Match it may be repeated.
 func (s *Server) putToken(c *call, req *api.TokenPut) (*api.Token, error) {
 	expires, err := expiry(req.ExpiresIn, req.ExpiresAt, s.cfg.Now())
 	if err != nil {
@@ -75,22 +71,18 @@ func (s *Server) putToken(c *call, req *api.TokenPut) (*api.Token, error) {
 		if exists && len(t.SHA256) == 0 {
 			t.SHA256 = have.SHA256
 		}
-		t.SetDefaults()
-		if err := t.Validate(); err != nil {
-			return nil, err
-		}
 		if exists && !bytes.Equal(t.SHA256, have.SHA256) {
 			return nil, api.Errorf(api.CodeConflict, "token %s has another secret: delete it first", c.name)
 		}
 		t, err = s.cfg.Cluster.PutToken(c.ctx, t, match)
 		if err == nil {
-			return s.shown(t), nil
+			return s.tokenAnswer(t), nil
 		}
 		view := s.cfg.Cluster.View()
 		if !isStale(err) || view.Index() == c.view.Index() {
 			return nil, err
 		}
-		c.view = view // somebody was faster: look at what he did
+		c.view = view // try again on top of the concurrent change
 	}
 }
 
@@ -111,13 +103,13 @@ func expiry(in api.Duration, at, now time.Time) (time.Time, error) {
 	}
 }
 
-func (s *Server) deleteToken(c *call) (none, error) {
+func (s *Server) deleteToken(c *call) error {
 	if _, ok := c.view.Token(c.name); !ok {
-		return none{}, api.Errorf(api.CodeNotFound, "no token %q", clip(c.name))
+		return api.Errorf(api.CodeNotFound, "no token %q", clip(c.name))
 	}
 	if _, err := s.cfg.Cluster.DeleteToken(c.ctx, c.name); err != nil {
-		return none{}, err
+		return err
 	}
 	s.auth.Forget(c.name)
-	return none{}, nil
+	return nil
 }

@@ -370,7 +370,7 @@ type racing struct {
 func (r *racing) PutInstance(ctx context.Context, i *api.Instance, ifMatch *uint64) (*api.Instance, error) {
 	if r.losses > 0 {
 		r.losses--
-		w := 50 + r.losses
+		w := 50 + r.losses%50
 		other := &api.Instance{Service: i.Service, ID: i.ID, Weight: &w}
 		other.SetDefaults()
 		if _, err := r.fakeCluster.PutInstance(ctx, other, nil); err != nil {

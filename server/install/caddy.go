@@ -20,7 +20,7 @@ const (
 	caddyUnit    = "/etc/systemd/system/" + caddyService
 	caddyService = "caddy.service"
 	caddyDropIn  = caddyUnit + ".d/ten.conf"
-	// caddyMark begins what this package has written.
+	// caddyMark begins the files that this package writes.
 	caddyMark = "# Written by 'ten caddy"
 )
 
@@ -34,13 +34,13 @@ var caddyUnitText string
 type Caddy struct {
 	Domain string // of the server
 	Port   int    // of the server
-	// Provider holds the domain's DNS entries, by the name of its Caddy module; "" when
-	// Caddy is to get a certificate for each host.
+	// Provider is the Caddy module of whoever holds the domain's DNS entries; "" if Caddy is to get a
+	// certificate for each host.
 	Provider string
 	Services []string // whose instances share a certificate, with a Provider
 }
 
-// Validate checks what can't be.
+// Validate refuses ports and providers that can't work.
 func (c *Caddy) Validate() error {
 	if c.Port == 80 || c.Port == 443 {
 		return &api.FieldError{Field: "port", Got: strconv.Itoa(c.Port), Want: "a port for ten that Caddy does not serve itself: neither 80 nor 443"}
@@ -51,10 +51,10 @@ func (c *Caddy) Validate() error {
 	return nil
 }
 
-// Address is where Caddy finds ten.
+// Address returns the address at which Caddy reaches ten.
 func (c *Caddy) Address() string { return fmt.Sprintf("127.0.0.1:%d", c.Port) }
 
-// Wildcards are the hosts that share certificates.
+// Wildcards returns the hosts that share certificates.
 func (c *Caddy) Wildcards() string {
 	hosts := []string{c.Domain, "*." + c.Domain}
 	for _, name := range slices.Sorted(slices.Values(c.Services)) {
@@ -63,10 +63,10 @@ func (c *Caddy) Wildcards() string {
 	return strings.Join(hosts, ", ")
 }
 
-// internalNames end the names for which no public authority gives certificates.
+// internalNames end host names for which no public authority issues certificates.
 var internalNames = []string{"localhost", "local", "internal", "home.arpa", "lan", "test"}
 
-// Internal reports whether the domain is known within a machine or a network only.
+// Internal reports whether only this machine or network knows the domain.
 func (c *Caddy) Internal() bool {
 	domain := strings.ToLower(strings.TrimSuffix(c.Domain, "."))
 	return c.Provider == "" && slices.ContainsFunc(internalNames, func(name string) bool {
@@ -78,13 +78,13 @@ func (c *Caddy) Internal() bool {
 func (c *Caddy) File() string {
 	var b strings.Builder
 	if err := template.Must(template.New("").Parse(caddyText)).Execute(&b, c); err != nil {
-		panic(err) // the template and what it reads are this package's
+		panic(err) // a mistake in this package
 	}
 	return b.String()
 }
 
-// Plan returns the steps that have Caddy use the file, once Caddy itself has found it
-// valid. With unit it also makes the service that runs Caddy.
+// Plan returns the steps that make Caddy check the file and then use it. With unit they also make
+// the service that runs Caddy.
 func (c *Caddy) Plan(m Machine, unit bool) []Step {
 	check := Step{Do: Run, Command: []string{"caddy", "validate", "--adapter", "caddyfile", "--config", "-"}, Text: c.File()}
 	if c.Provider != "" {
@@ -106,13 +106,13 @@ func (c *Caddy) Plan(m Machine, unit bool) []Step {
 
 var restartCaddy = []string{"systemctl", "restart", caddyService}
 
-// restoreCaddy does not wait: a file that Caddy never could serve is no reason to keep ten.
+// restoreCaddy does not wait: even if Caddy can't serve its former file, ten is to go.
 var restoreCaddy = []string{"systemctl", "--no-block", "restart", caddyService}
 
-// BehindCaddy reports whether Caddy serves what ten has.
+// BehindCaddy reports whether Caddy uses a file of this package.
 func (m Machine) BehindCaddy() bool { return strings.HasPrefix(m.Caddyfile, caddyMark) }
 
-// withoutCaddy returns the steps that let Caddy serve again what it did before [Caddy.Plan].
+// withoutCaddy returns the steps that undo [Caddy.Plan].
 func withoutCaddy(m Machine) (steps []Step) {
 	switch {
 	case !m.BehindCaddy():
@@ -132,7 +132,7 @@ func withoutCaddy(m Machine) (steps []Step) {
 	return steps
 }
 
-// Installed says what the Caddy of this machine lacks, if anything.
+// Installed returns an error that names what the Caddy of this machine lacks.
 func (c *Caddy) Installed(ctx context.Context) error {
 	out, err := exec.CommandContext(ctx, "caddy", "list-modules").Output()
 	if err != nil {

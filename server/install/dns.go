@@ -11,9 +11,9 @@ import (
 // caddyEnvironment has the credentials of a DNS provider, for Caddy's service to read.
 const caddyEnvironment = "/etc/caddy/environment"
 
-// keys are what the modules of Caddy are told, that hold a domain's DNS entries: an empty list
-// for those that want one token behind their name. Each value is the variable of Caddy's
-// environment that is called as provider and key are.
+// keys are the settings of Caddy's DNS modules, by provider. An empty list means a single token
+// behind the provider's name. The value of each setting is a variable of Caddy's environment, named
+// after provider and key.
 var keys = map[string][]string{
 	"alidns":         {"access_key_id", "access_key_secret"},
 	"azure":          {"tenant_id", "client_id", "client_secret", "subscription_id", "resource_group_name"},
@@ -23,7 +23,7 @@ var keys = map[string][]string{
 	"duckdns":        {},
 	"gandi":          {},
 	"godaddy":        {"api_token"},
-	"googleclouddns": {"gcp_project"}, // and what Google's own libraries find
+	"googleclouddns": {"gcp_project"}, // Google's own libraries find the rest
 	"hetzner":        {},
 	"ionos":          {},
 	"linode":         {},
@@ -35,17 +35,17 @@ var keys = map[string][]string{
 	"vultr":          {},
 }
 
-// route53 finds its credentials by itself, as all of AWS's programs do.
+// route53 finds its credentials by itself, as all programs of AWS do.
 const route53 = "route53"
 
-// Guessed reports whether it is not known what the provider's module is told: most want one
-// token.
+// Guessed reports whether the settings of the provider's module are a guess. The guess is a single
+// token, as most want.
 func (c *Caddy) Guessed() bool {
 	_, known := keys[c.Provider]
 	return !known && c.Provider != route53
 }
 
-// variables are those that the provider's module can't do without.
+// variables returns the variables that the provider's module needs.
 func (c *Caddy) variables() (out []string) {
 	switch list := keys[c.Provider]; {
 	case c.Provider == "" || c.Provider == route53:
@@ -62,7 +62,7 @@ func (c *Caddy) variables() (out []string) {
 
 func (c *Caddy) variable(key string) string { return strings.ToUpper(c.Provider + "_" + key) }
 
-// Credentials names the variables that the provider's module needs.
+// Credentials names these variables in words.
 func (c *Caddy) Credentials() string {
 	if c.Provider == route53 {
 		return "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
@@ -75,8 +75,7 @@ func (c *Caddy) Credentials() string {
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
 
-// Directive is the provider with what its module is told, in a block of its own from the
-// second line on.
+// Directive returns the provider with the settings of its module, as the Caddyfile has them.
 func (c *Caddy) Directive() string {
 	list := keys[c.Provider]
 	switch {
@@ -92,7 +91,7 @@ func (c *Caddy) Directive() string {
 	return text + "\t\t}"
 }
 
-// missing are the variables that are neither in this process's environment nor in Caddy's.
+// missing returns the variables that neither this process nor Caddy has.
 func (c *Caddy) missing() []string {
 	given := environmentOf(caddyEnvironment)
 	return slices.DeleteFunc(c.variables(), func(name string) bool {
@@ -100,8 +99,8 @@ func (c *Caddy) missing() []string {
 	})
 }
 
-// environmentOf reads a file of variables as systemd does that has each on a line; none if there
-// is no such file.
+// environmentOf reads a file with a variable on each line, as systemd does. It returns none if
+// there is no file.
 func environmentOf(file string) (out []string) {
 	f, err := os.Open(file)
 	if err != nil {
@@ -124,7 +123,7 @@ func environmentOf(file string) (out []string) {
 	return out
 }
 
-// credentialed says what is missing for Caddy to check the file, and where it belongs.
+// credentialed returns an error that names the missing variables and the file that they belong in.
 func (c *Caddy) credentialed() error {
 	if names := c.missing(); len(names) > 0 {
 		return fmt.Errorf("the module dns.providers.%s needs %s: put a line %s=... into %s, which only root should be able to read",

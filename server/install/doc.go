@@ -1,7 +1,6 @@
 // Package install puts ten on a machine as a service of systemd, takes it away again, and
 // puts Caddy in front of it.
 //
-// What is to be done is planned first, from what is wanted and what the machine is like: a
-// list of steps that holds every file as it will be written. [Apply] carries it out, or
-// leaves the machine as it was.
+// A plan comes first: a list of steps with the text of every file, made from the options and the
+// state of the machine. [Apply] carries it out, or leaves the machine as it was.
 package install

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,7 @@ import (
 // killWait bounds how long killed processes may take to be gone.
 const killWait = 30 * time.Second
 
-// change does what a step does to files.
+// change does the part of a step that changes files.
 func (s *Step) change(ctx context.Context) (undo, error) {
 	switch s.Do {
 	case Directory:
@@ -40,15 +41,9 @@ func (s *Step) change(ctx context.Context) (undo, error) {
 	}
 }
 
-func (s *Step) mode() fs.FileMode {
-	if s.Mode == 0 {
-		return 0o644
-	}
-	return fs.FileMode(s.Mode)
-}
+func (s *Step) mode() fs.FileMode { return cmp.Or(fs.FileMode(s.Mode), 0o644) }
 
-// makeDirectory makes a directory and those above it that are missing; taking it back
-// removes these.
+// makeDirectory makes a directory and the missing ones above it. Its undo removes these.
 func makeDirectory(path string) (undo, error) {
 	var missing []string
 	for dir := path; ; dir = filepath.Dir(dir) {
@@ -59,14 +54,14 @@ func makeDirectory(path string) (undo, error) {
 	}
 	back := func(context.Context) error {
 		for _, dir := range missing {
-			_ = os.Remove(dir) // what somebody has put something into stays
+			_ = os.Remove(dir) // fails if somebody has put something into it
 		}
 		return nil
 	}
 	return back, os.MkdirAll(path, 0o755) //nolint:gosec // instances' users pass through it
 }
 
-// replace writes a file, all of it or nothing; taking it back brings back what was there.
+// replace writes a file whole or not at all. Its undo restores the former file.
 func replace(path string, text []byte, mode fs.FileMode) (undo, error) {
 	unmake, err := makeDirectory(filepath.Dir(path))
 	if err != nil {
@@ -96,7 +91,7 @@ func remove(path string) (undo, error) {
 	return restore, nil
 }
 
-// before returns what makes a file again what it is now, or not there.
+// before returns an undo that restores the present file, or its absence.
 func before(path string) (undo, error) {
 	fi, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -117,13 +112,14 @@ func before(path string) (undo, error) {
 	return func(context.Context) error {
 		now, err := os.Stat(path)
 		if err == nil && os.SameFile(now, fi) {
-			return nil // it was never replaced, for want of room for instance
+			return nil // it was not replaced: the disk was full, for instance
 		}
 		return durable.WriteFile(path, text, fi.Mode().Perm())
 	}, nil
 }
 
-// purge removes a directory with all that is in it, but nothing that is only mounted there.
+// purge removes a directory with its contents. It unmounts what is mounted there and leaves that
+// alone.
 func purge(path string) error {
 	path, err := filepath.EvalSymlinks(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -142,8 +138,8 @@ func purge(path string) error {
 	return err
 }
 
-// kill ends every process of a control group and of those below it, and returns once they
-// are gone.
+// kill ends every process of a control group and of the groups below it. It returns once they are
+// gone.
 func kill(ctx context.Context, group string) error {
 	err := os.WriteFile(filepath.Join(group, "cgroup.kill"), []byte("1"), 0)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unmountBelow unmounts everything that is mounted in a directory, the last first. What is
-// busy is an error: its files may be somebody else's.
+// unmountBelow unmounts everything in a directory, the last mount first. A busy mount is an error:
+// its files may be somebody else's.
 func unmountBelow(path string) error {
 	table, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {

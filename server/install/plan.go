@@ -21,15 +21,15 @@ const (
 	library  = "/usr/local/lib/tenement" // where 'ten sandbox install' puts what it gets
 	service  = "tenement.service"
 	unitFile = "/etc/systemd/system/" + service
-	// former is the service that user-data of earlier versions made, now another name of ours.
+	// former is the service that the user-data of earlier versions made. It is an alias of service.
 	former     = "ten.service"
 	formerFile = "/etc/systemd/system/" + former
-	// stopping, for as long as it is there, has a stop of the service stop its programs too.
+	// stopping is a directory for a drop-in by which stopping the service also stops its programs.
 	stopping = "/run/systemd/system/" + service + ".d"
 	group    = "/sys/fs/cgroup/system.slice/" + service
 )
 
-// completions are where the shells look for what was not installed by the system itself.
+// completions are the files in which the shells look for completions that are no part of the system.
 var completions = []struct{ shell, path string }{
 	{"bash", "/usr/local/share/bash-completion/completions/ten"},
 	{"zsh", "/usr/local/share/zsh/site-functions/_ten"},
@@ -38,22 +38,23 @@ var completions = []struct{ shell, path string }{
 
 var reload = []string{"systemctl", "daemon-reload"}
 
-// Machine is what plans depend on besides what is wanted.
+// Machine is the state of a machine, on which plans depend.
 type Machine struct {
 	Root    bool
 	Systemd bool // runs the machine
-	Running bool // the service does
+	Running bool // the service runs
+	Package bool // the .deb or .rpm is installed
 
-	// The texts of files, "" of those that there are not.
+	// The texts of files; "" if there is no such file.
 	Unit        string
 	Former      string // the unit of earlier user-data, or whatever has its name
 	Caddyfile   string
-	CaddyBefore string // what was there before ours
+	CaddyBefore string // the Caddyfile before ours
 	CaddyUnit   string
 	CaddyDropIn bool // ours, for the unit of Caddy's own package
 }
 
-// Look finds out what this machine is like.
+// Look returns the state of this machine.
 func Look(ctx context.Context) Machine {
 	m := Machine{Root: os.Geteuid() == 0}
 	_, err := os.Stat("/run/systemd/system") // as sd_booted(3) does
@@ -65,6 +66,8 @@ func Look(ctx context.Context) Machine {
 		b, _ := os.ReadFile(path) // all may read them
 		*text = string(b)
 	}
+	_, err = os.Stat(packageUnit)
+	m.Package = err == nil
 	_, err = os.Stat(caddyDropIn)
 	m.CaddyDropIn = err == nil
 	if _, err := os.Readlink(formerFile); err != nil {
@@ -74,7 +77,7 @@ func Look(ctx context.Context) Machine {
 	return m
 }
 
-// Ready says what the machine lacks for any plan of this package.
+// Ready returns an error if the machine can't carry out any plan of this package.
 func (m Machine) Ready() error {
 	switch {
 	case !m.Systemd:
@@ -86,12 +89,12 @@ func (m Machine) Ready() error {
 	}
 }
 
-// Config returns the configuration of the service that is installed, else the default.
+// Config returns the configuration of the installed service, else the default.
 func (m Machine) Config() string {
 	return cmp.Or(configOf(m.Unit), configOfFormer(m.Former), DefaultConfig)
 }
 
-// Options are what is wanted of an installation.
+// Options describe an installation.
 type Options struct {
 	Self        string            // the program to install
 	Program     string            // where it is put; "": [Program]
@@ -102,8 +105,8 @@ type Options struct {
 	Completions map[string]string // by shell
 }
 
-// Plan returns the steps that install the service, or bring it up to date: a server that
-// runs hands over to the new one, so that no program restarts.
+// Plan returns the steps that install or update the service. A running server hands over to the new
+// one, so that no program restarts.
 func Plan(o Options, m Machine) ([]Step, error) {
 	o.Program = cmp.Or(o.Program, Program)
 	if err := errors.Join(checkPath("configuration", o.Config), checkPath("program", o.Program)); err != nil {
@@ -159,9 +162,8 @@ func systemctl(do, unit, undo string) Step {
 	return s
 }
 
-// Removal returns the steps that stop the service that has this data directory with all its
-// programs and remove what was installed, but for the configuration and the data; and then
-// what is to be purged.
+// Removal returns the steps that stop the service with all its programs and remove what was
+// installed. The configuration and the data stay, unless they are in purge.
 func Removal(m Machine, dataDir string, purge ...string) []Step {
 	var steps []Step
 	if configOfFormer(m.Former) != "" {
@@ -170,19 +172,8 @@ func Removal(m Machine, dataDir string, purge ...string) []Step {
 			Step{Do: Kill, Path: filepath.Join(filepath.Dir(group), former)},
 			Step{Do: Remove, Path: formerFile, Command: reload})
 	}
-	if m.Unit != "" {
-		stop := systemctl("disable --now", service, "")
-		if m.Running {
-			stop = systemctl("disable --now", service, "enable --now")
-		}
-		steps = append(steps,
-			Step{Do: Write, Path: stopping + "/uninstall.conf", Text: "[Service]\nKillSignal=SIGINT\nKillMode=mixed\n", Command: reload},
-			stop, Step{Do: Purge, Path: stopping})
-	}
-	steps = append(steps,
-		Step{Do: Kill, Path: group}, // when the service had been stopped before
-		Step{Do: Kill, Path: "/sys/fs/cgroup/" + api.CgroupOf(dataDir)},
-		Step{Do: Remove, Path: unitFile, Command: reload})
+	steps = append(steps, Stop(m, dataDir)...)
+	steps = append(steps, Step{Do: Remove, Path: unitFile, Command: reload})
 	for _, c := range completions {
 		steps = append(steps, Step{Do: Remove, Path: c.path})
 	}
@@ -192,4 +183,21 @@ func Removal(m Machine, dataDir string, purge ...string) []Step {
 		steps = append(steps, Step{Do: Purge, Path: path})
 	}
 	return steps
+}
+
+// Stop returns the steps that disable the service and end it with all its programs.
+func Stop(m Machine, dataDir string) []Step {
+	var steps []Step
+	if m.Unit != "" || m.Package {
+		stop := systemctl("disable --now", service, "")
+		if m.Running {
+			stop = systemctl("disable --now", service, "enable --now")
+		}
+		steps = append(steps,
+			Step{Do: Write, Path: stopping + "/uninstall.conf", Text: "[Service]\nKillSignal=SIGINT\nKillMode=mixed\n", Command: reload},
+			stop, Step{Do: Purge, Path: stopping})
+	}
+	return append(steps,
+		Step{Do: Kill, Path: group}, // programs that outlived an earlier stop
+		Step{Do: Kill, Path: "/sys/fs/cgroup/" + api.CgroupOf(dataDir)})
 }

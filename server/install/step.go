@@ -29,19 +29,19 @@ const (
 type Step struct {
 	Do   Action `json:"do"`
 	Path string `json:"path,omitempty"`
-	Text string `json:"text,omitempty"` // of the file; what a command reads
-	From string `json:"from,omitempty"` // where the text comes from: of a copy the file
+	Text string `json:"text,omitempty"` // of the file, or the input of the command
+	From string `json:"from,omitempty"` // the source of the text; for a copy a file
 	Mode uint32 `json:"mode,omitempty"` // of the file; 0: 0644
-	// Command is what is run. Beside another action it is what must hear of the change, also
-	// when that is taken back.
+	// Command is the command to run. Beside another action it runs after the change, and again
+	// after its undo.
 	Command []string `json:"command,omitempty"`
-	// Environment is a file with more variables for Command; there need not be one.
+	// Environment is a file with more variables for Command. It need not exist.
 	Environment string `json:"environment,omitempty"`
-	// Undo takes back what Command has done, or has begun to do.
+	// Undo is the command that undoes Command, even a failed one.
 	Undo []string `json:"undo,omitempty"`
 }
 
-// String tells the step in a line.
+// String describes the step in a line.
 func (s *Step) String() string {
 	command := strings.Join(s.Command, " ")
 	if s.Do == Run {
@@ -57,11 +57,10 @@ func (s *Step) String() string {
 	return out
 }
 
-// undo takes a step back; nil when there is nothing to take back.
+// undo undoes a step; nil if there is nothing to undo.
 type undo func(context.Context) error
 
-// Apply carries out steps in their order. When one fails, those before it are taken back,
-// the last first.
+// Apply carries out steps in their order. When one fails, it undoes those before it, the last first.
 func Apply(ctx context.Context, steps []Step) error {
 	var done []undo
 	for i := range steps {
@@ -86,8 +85,8 @@ func Apply(ctx context.Context, steps []Step) error {
 	return nil
 }
 
-// apply returns how to take back what it has done, also of a command that has failed: it
-// may have got half-way.
+// apply carries out the step and returns its undo. A failed command has one too: it may have done
+// half of its work.
 func (s *Step) apply(ctx context.Context) (undo, error) {
 	if s.Do == Run {
 		var back undo
@@ -110,7 +109,7 @@ func (s *Step) apply(ctx context.Context) (undo, error) {
 	}, run(ctx, s.Command, "")
 }
 
-// run runs a command; what it printed is part of its error.
+// run runs a command. Its error has the output.
 func run(ctx context.Context, command []string, input string, environment ...string) error {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...) //nolint:gosec // of a plan
 	cmd.Stdin, cmd.Env = strings.NewReader(input), append(os.Environ(), environment...)

@@ -27,6 +27,7 @@ var endpoints = []struct {
 	{"GET /ping", "", true},
 	{"POST /join", "{}", true},
 	{"POST /leave", "{}", false},
+	{"POST /shutdown", "{}", false},
 	{"POST /commands", "[]", false},
 	{"GET /index", "", false},
 	{"POST /lease", "{}", false},
@@ -40,15 +41,39 @@ var endpoints = []struct {
 	{"POST /instances/app:one/wake", "{}", false},
 	{"POST /instances/app:one/sleep", "{}", false},
 	{"POST /instances/app:one/restart", "{}", false},
+	{"POST /instances/app:one/place?name=n", "", false},
+	{"POST /instances/app:one/data/ahead", "", false},
+	{"POST /data/changes", "{}", false},
 	{"GET /storage", "", false},
+	{"GET /instances/app:one/data/list?name=a", "", false},
 	{"GET /leftovers", "", false},
 	{"POST /leftovers/remove", "[]", false},
 	{"GET /instances/app:one/snapshots", "", false},
 	{"POST /instances/app:one/snapshots?name=a", "", false},
 	{"POST /instances/app:one/snapshots/restore?name=a", "{}", false},
 	{"DELETE /instances/app:one/snapshots?name=a", "", false},
+	{"POST /instances/app:one/data/offer?name=a", "{}", false},
+	{"DELETE /instances/app:one/data", "", false},
+	{"POST /replicas/chunks", "", false},
+	{"POST /replicas/hold", "null", false},
+	{"POST /replicas/fetch", "null", false},
+	{"POST /replicas/problems", "", false},
+	{"POST /chunks/missing", "{}", false},
+	{"POST /chunks/fetch", "[]", false},
+	{"POST /bundles/hold", "{}", false},
+	{"POST /bundles/held", "[]", false},
+	{"POST /bundles/problems", "", false},
+	{"POST /bundles/sweep", "{}", false},
+	{"POST /backups", "{}", false},
+	{"POST /backups/write", "{}", false},
+	{"POST /backups/restore", "{}", false},
 	{"GET /provider", "", false},
 	{"GET /provider/a.zip", "", false},
+	{"GET /instances/app:one/exec", "", false},
+	{"POST /rollout/prepare", "{}", false},
+	{"POST /rollout/answers", "{}", false},
+	{"POST /activity", "{}", false},
+	{"POST /runs/output", "{}", false},
 	{"POST /logs", "{}", false},
 	{"POST /logs/stream", "{}", false},
 }
@@ -56,6 +81,9 @@ var endpoints = []struct {
 // TestWhoIsAnswered: who has the secret and is no node of the cluster, or no longer, hears
 // what it takes to become one, and nothing else.
 func TestWhoIsAnswered(t *testing.T) {
+	if len(endpoints) != len(rows) {
+		t.Errorf("the table has %d rows, and endpoints lists %d", len(rows), len(endpoints))
+	}
 	f := &fake{}
 	k := newKeyring(t)
 	port := answers(t, k, f.config())
@@ -63,7 +91,11 @@ func TestWhoIsAnswered(t *testing.T) {
 	for _, e := range endpoints {
 		method, path, _ := strings.Cut(e.route, " ")
 		res, body := do(t, known, method, prefix+path, "", strings.NewReader(e.body))
-		if res.StatusCode != http.StatusOK {
+		want := http.StatusOK
+		if strings.HasSuffix(path, "/exec") {
+			want = http.StatusBadRequest // the request is no WebSocket
+		}
+		if res.StatusCode != want {
 			t.Errorf("%s of a node: %d %s", e.route, res.StatusCode, body)
 		}
 		res, body = do(t, unknown, method, prefix+path, "", strings.NewReader(e.body))

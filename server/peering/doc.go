@@ -1,4 +1,5 @@
-// Package peering is what the nodes of a cluster say to each other over peer HTTP: writes
-// on their way to the leader, joins, probes, leases, and what only the node that runs an
-// instance can do or tell. Everybody here has proven to be a node of the cluster.
+// Package peering holds the calls that nodes make to each other over the peer port.
+//
+// Each call is one row of table.go: its name, where it runs, its route, who may make it, and its
+// function. The handler, the client and the choice of the node all come from that row.
 package peering

@@ -22,6 +22,7 @@ import (
 	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/consensus/transport"
 	"github.com/tenement-fleet/tenement/proxy"
+	"github.com/tenement-fleet/tenement/server/httpapi"
 	"github.com/tenement-fleet/tenement/server/registry"
 )
 
@@ -112,7 +113,8 @@ type fake struct {
 
 func (f *fake) config() Config {
 	return Config{
-		Node: f, Runtime: f, Storage: f, Logs: f, Founder: f, Provider: f, Logger: slog.New(slog.DiscardHandler),
+		Replicas: noReplicas{}, Commands: f, Runs: f, Meter: f, Rollouts: f, Backups: fakeBackups{}, Store: emptyStore{},
+		Node: f, Runtime: f, Moves: noMoves{}, Storage: f, Lister: f, Logs: f, Founder: f, Provider: f, Logger: slog.New(slog.DiscardHandler),
 		Proxy: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.WriteString(w, r.Header.Get(proxy.HeaderInstance))
 		}),
@@ -278,4 +280,10 @@ func recorded(h http.Handler, r *http.Request) *http.Response {
 	}
 	h.ServeHTTP(w, r)
 	return w.Result()
+}
+
+func (*fake) Activity(context.Context, string) []httpapi.Activity { return nil }
+
+func (*fake) Exec(context.Context, api.Ref, api.ExecRequest, api.ExecStreams) (int, error) {
+	return 0, nil
 }

@@ -6,33 +6,29 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Status is what a server says of itself to one that wants to join, or to found a
-// cluster together with it.
+// Status describes a server to one that wants to join or found a cluster.
 type Status struct {
 	NodeID string `json:"node_id"`
 	Name   string `json:"name"`
-	// ClusterID is empty while the server is of no cluster.
+	// ClusterID is empty while the server belongs to no cluster.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Expect is the number of servers that are to found a cluster, as this one was told.
+	// Expect is this server's --bootstrap-expect.
 	Expect int `json:"expect,omitempty"`
 	// Promised is the id of the server that this one lets found the cluster.
 	Promised string `json:"promised,omitempty"`
 	Version  string `json:"version,omitempty"`
-	// Run is another one in each process: two that have the same NodeID and not the same Run
-	// were started from copies of one data directory.
+	// Run differs in each process. The same NodeID with another Run means a copied data directory.
 	Run string `json:"run,omitempty"`
-	// Met is where the server has met others last: whoever finds one of a cluster finds all.
+	// Met holds the last known addresses of other servers, so that one server leads to all.
 	Met []string `json:"met,omitempty"`
 }
 
-// JoinRequest asks to be made a member. Members of earlier versions ask to be known at a new
-// address by it.
+// JoinRequest asks to be made a member. Older members also announce a new address with it.
 type JoinRequest struct {
 	Node api.Node `json:"node"`
-	// ClusterID is the cluster that the node belongs to already; empty: to none.
+	// ClusterID names the node's present cluster, if it has one.
 	ClusterID string `json:"cluster_id,omitempty"`
-	// Moves is set by a node that has been a member: one that was removed meanwhile is not
-	// to be made one again.
+	// Moves says that the node has been a member. The leader refuses it if it was removed meanwhile.
 	Moves bool `json:"moves,omitempty"`
 	// Run is that of the node's [Status].
 	Run string `json:"run,omitempty"`
@@ -44,7 +40,7 @@ type JoinAnswer struct {
 	Nodes     []api.Node `json:"nodes"` // every node that the cluster has
 }
 
-// PromiseRequest asks a server that is of no cluster to let the candidate found one.
+// PromiseRequest asks a server without a cluster to let the candidate found one.
 type PromiseRequest struct {
 	Candidate string `json:"candidate"` // its node id
 	Expect    int    `json:"expect"`
@@ -62,17 +58,21 @@ type Pong struct {
 	DiskFull bool `json:"disk_full,omitempty"`
 	// Time is what the node's clock said.
 	Time time.Time `json:"time,omitzero"`
-	// Padding is what the question had of it.
+	// Padding echoes the probe's padding.
 	Padding string `json:"padding,omitempty"`
 }
 
-// ShutdownRequest tells the leader that the machine of the node that asks is about to be off.
-// The answer says whether the leader is still at work for it, so that it should ask again before
-// it goes.
+// ShutdownRequest tells the leader that the caller's machine shuts down. The answer is true while the
+// leader is still moving instances; the caller then asks again.
 type ShutdownRequest struct {
 	// Over is set when nothing runs on the node any more.
 	Over bool `json:"over,omitempty"`
 }
 
-// Empty is an answer without content.
+// ActivityQuery chooses instances by their id; "" is all.
+type ActivityQuery struct {
+	ID string `json:"id,omitempty"`
+}
+
+// Empty is an input or an answer without content.
 type Empty struct{}

@@ -63,10 +63,10 @@ func TestStorageTravels(t *testing.T) {
 	if err := c.RemoveSnapshot(ctx, answerer, ref, "b"); err != nil || f.done != "remove b" {
 		t.Errorf("%q, %v", f.done, err)
 	}
-	if err := c.OfferData(ctx, answerer, ref, "x/y.outdated"); err != nil || f.done != "offer "+ref.ID+" x/y.outdated" {
+	if err := Err(OfferData.Send(ctx, c.To(answerer), Named{ref, "x/y.outdated"})); err != nil || f.done != "offer "+ref.ID+" x/y.outdated" {
 		t.Errorf("%q, %v", f.done, err)
 	}
-	if gone, err := c.RemoveData(ctx, answerer, ref); err != nil || len(gone) != 1 || gone[0].Path != ref.ID {
+	if gone, err := RemoveData.Send(ctx, c.To(answerer), ref); err != nil || len(gone) != 1 || gone[0].Path != ref.ID {
 		t.Errorf("%v, %v", gone, err)
 	}
 }
@@ -74,7 +74,7 @@ func TestStorageTravels(t *testing.T) {
 func TestProvider(t *testing.T) {
 	f := &fake{}
 	c := pair(t, f.config())
-	files, err := c.ProviderStock(t.Context(), answerer)
+	files, err := ProviderStock.Send(t.Context(), c.To(answerer), Empty{})
 	if err != nil || len(files) != 1 || files[0] != (registry.Stocked{File: "a", Size: 1}) {
 		t.Errorf("got %v, %v", files, err)
 	}

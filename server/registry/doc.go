@@ -1,8 +1,7 @@
-// Package registry is the Terraform provider as a server hands it out: the package that
-// holds the running program itself, those for other platforms that the operator laid
-// beside it, their checksums, the signature, and what Terraform's registry and network
-// mirror protocols say of them.
+// Package registry hands out the Terraform provider by Terraform's registry and network mirror
+// protocols: the package of the running program itself, packages for other platforms that the
+// operator has put beside it, their checksums and the signature.
 //
-// What is served is a function of its bytes: two servers of one program and one key serve
-// the same packages, checksums and signatures, byte by byte.
+// Two servers with the same program and the same key serve the same packages, checksums and
+// signatures, byte by byte.
 package registry

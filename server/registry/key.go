@@ -18,8 +18,8 @@ type Key struct {
 	armor  string
 }
 
-// NewKey makes a key and returns its private half, for [ParseKey]. The name is shown to
-// people who look at it.
+// NewKey makes a key and returns its private half, for [ParseKey]. The name is for people who
+// look at the key.
 func NewKey(name string, now time.Time) ([]byte, error) {
 	cfg := signing(now)
 	e, err := openpgp.NewEntity(name, "", "", cfg)
@@ -34,9 +34,8 @@ func NewKey(name string, now time.Time) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// signing leaves nothing to chance but the key itself: whoever signs the same with the
-// same key gets the same signature. The old form of Ed25519 is the one that all versions
-// of Terraform know.
+// signing makes signatures deterministic: the same key and message give the same signature. All
+// versions of Terraform know the old form of Ed25519.
 func signing(at time.Time) *packet.Config {
 	random := false
 	return &packet.Config{

@@ -17,13 +17,12 @@ import (
 	"github.com/tenement-fleet/tenement/internal/durable"
 )
 
-// blank returns the package of the running program as it is before it is made.
+// blank describes the package of the running program, which need not be made yet.
 func (s *shelf) blank(ctx context.Context) (*parcel, error) {
-	release, err := s.naming.take(ctx)
-	if err != nil {
+	if err := s.naming.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer release()
+	defer s.naming.Release(1)
 	if s.called == "" {
 		if err := s.name(ctx); err != nil {
 			return nil, fmt.Errorf("read the provider's program: %w", err)
@@ -35,7 +34,7 @@ func (s *shelf) blank(ctx context.Context) (*parcel, error) {
 	}, nil
 }
 
-// name finds out what the package of the running program is called.
+// name finds the version of the running program's package.
 func (s *shelf) name(ctx context.Context) error {
 	program, err := os.Open(s.cfg.Program)
 	if err != nil {
@@ -55,10 +54,10 @@ func (s *shelf) name(ctx context.Context) error {
 	return nil
 }
 
-// freeVersion returns the version under which a program is offered. A version means the same
-// bytes for ever: lock files have their hashes. So a program that has the version of another
-// one, as builds of one minute have, gets the next; a release that was built again does not,
-// and what was offered as this release before is offered still.
+// freeVersion returns the version under which a program is offered. Lock files have the hashes of
+// a version, so its bytes must never change. Builds of the same minute share a version: the
+// second one gets the next version. A release that is built again gets no new version: the first
+// build stays on offer.
 func (s *shelf) freeVersion(known []*parcel, program string) string {
 	here := func(p *parcel) bool { return p.os == runtime.GOOS && p.arch == runtime.GOARCH }
 	for _, p := range known {
@@ -78,7 +77,7 @@ func (s *shelf) freeVersion(known []*parcel, program string) string {
 	return version
 }
 
-// fixed returns the versions of servers that hand out no other.
+// fixed returns the versions of servers that hand out only their own.
 func (s *shelf) fixed() []string {
 	if s.cfg.Others == nil {
 		return nil
@@ -86,18 +85,17 @@ func (s *shelf) fixed() []string {
 	return s.cfg.Others.Fixed()
 }
 
-// owned returns the package of the version that runs, and makes it if need be. The end of ctx
-// ends the wait for it, and the making only if that is wanted.
+// owned returns the package of the running version, and makes it if need be. The end of ctx ends
+// the wait for it. It ends the making only if end is true.
 func (s *shelf) owned(ctx context.Context, end bool) (*parcel, error) {
 	blank, err := s.blank(ctx)
 	if err != nil {
 		return nil, err
 	}
-	release, err := s.making.take(ctx)
-	if err != nil {
+	if err := s.making.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer release()
+	defer s.making.Release(1)
 	for _, p := range s.stock.have() {
 		if p.name() == blank.name() && s.stock.check(p) == nil {
 			return p, nil

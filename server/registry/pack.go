@@ -11,6 +11,7 @@ import (
 	"hash"
 	"io"
 	"io/fs"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -25,8 +26,8 @@ const ProviderName = "terraform-provider-ten"
 // maxProgram bounds what is read of a program in a package.
 const maxProgram = 1 << 30
 
-// sums are the two ways in which Terraform tells a package: by the archive's bytes, as
-// "zh:" and in SHA256SUMS, and by what is in it, as "h1:".
+// sums are the two hashes by which Terraform knows a package: of the archive's bytes, as "zh:"
+// and in SHA256SUMS, and of the files in it, as "h1:".
 type sums struct {
 	archive [sha256.Size]byte
 	h1      string
@@ -50,14 +51,14 @@ func programName(version, goos string) string {
 	return name
 }
 
-// Pack writes the package that holds a program, and the licences of what is in it; the same
-// bytes each time.
+// Pack writes the package of a program, with the licences of what is compiled in. It writes the
+// same bytes each time.
 func Pack(w io.Writer, program io.Reader, version, goos string) error {
 	_, err := pack(w, program, version, goos)
 	return err
 }
 
-// pack is Pack, and returns what the package is told by.
+// pack is Pack that also returns the package's hashes.
 func pack(w io.Writer, program io.Reader, version, goos string) (sums, error) {
 	archive := sha256.New()
 	z := zip.NewWriter(io.MultiWriter(w, archive))
@@ -88,7 +89,7 @@ func h1Of(version, goos string, program [sha256.Size]byte) string {
 	return h1(map[string][sha256.Size]byte{programName(version, goos): program, licenses.FileName: sha256.Sum256([]byte(licenses.Text))})
 }
 
-// unpack reads what a package is told by, and checks that it is one.
+// unpack checks a package and returns its hashes.
 func unpack(f io.ReaderAt, size int64) (sums, error) {
 	archive := sha256.New()
 	if _, err := io.Copy(archive, io.NewSectionReader(f, 0, size)); err != nil {
@@ -133,15 +134,10 @@ func sumOf(entry *zip.File) ([sha256.Size]byte, error) {
 
 func sum(h hash.Hash) [sha256.Size]byte { return [sha256.Size]byte(h.Sum(nil)) }
 
-// h1 is Go's directory hash, which Terraform has taken over.
+// h1 is Go's directory hash, which Terraform uses too.
 func h1(files map[string][sha256.Size]byte) string {
-	names := make([]string, 0, len(files))
-	for name := range files {
-		names = append(names, name)
-	}
-	slices.Sort(names)
 	all := sha256.New()
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
 		fmt.Fprintf(all, "%x  %s\n", files[name], name)
 	}
 	return "h1:" + base64.StdEncoding.EncodeToString(all.Sum(nil))

@@ -9,13 +9,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// protocol is what Terraform and the provider speak with each other.
+// protocol is the version of the protocol between Terraform and the provider.
 const protocol = "6.0"
 
 // Config is what a [Registry] is made of. All of it is required, but for Others.
@@ -23,8 +24,7 @@ type Config struct {
 	// Program is the file of the program that is handed out, Version its version as
 	// [Version] returns it.
 	Program, Version string
-	// Dir is where the package that is made of it is kept, with those of earlier versions;
-	// nothing else is in there.
+	// Dir holds the package of the program and those of earlier versions, and nothing else.
 	Dir string
 	// Given is where the operator puts packages for other platforms. It need not exist.
 	Given string
@@ -35,14 +35,14 @@ type Config struct {
 	Others Others
 }
 
-// Registry answers what Terraform asks. Its methods may be called from several
-// goroutines, their errors are *api.Error or not for clients.
+// Registry answers Terraform. Its methods may be called from several goroutines. Clients see only
+// errors that are *api.Error.
 type Registry struct {
 	key   func(ctx context.Context) (*Key, error)
 	shelf *shelf
 }
 
-// New returns a Registry. It makes nothing before it is asked.
+// New returns a Registry. It makes no package before the first request.
 func New(cfg Config) (*Registry, error) {
 	if cfg.Program == "" || Version(cfg.Version) != cfg.Version || cfg.Dir == "" || cfg.Given == "" ||
 		cfg.Key == nil || cfg.Logger == nil || cfg.Now == nil {
@@ -51,18 +51,18 @@ func New(cfg Config) (*Registry, error) {
 	return &Registry{key: cfg.Key, shelf: newShelf(cfg)}, nil
 }
 
-// Prepare makes the package of the program if it is not there yet, which takes a moment:
-// Terraform does not wait for long. The end of ctx ends that.
+// Prepare makes the package of the program if it is missing. That takes a moment, and Terraform
+// does not wait for long. The end of ctx ends it.
 func (r *Registry) Prepare(ctx context.Context) error {
 	_, err := r.shelf.owned(ctx, true)
 	return err
 }
 
-// Share takes over the packages that other servers have made, for those who have locked one
-// of these versions, and removes what is too old. To be called now and then.
+// Share fetches the packages that other servers have made, for users who have locked one of these
+// versions, and removes old packages. It is to be called now and then.
 func (r *Registry) Share(ctx context.Context) error { return r.shelf.share(ctx) }
 
-// Stock lists the packages that servers have made and that are here, for other servers.
+// Stock lists this server's packages that servers have made, for other servers.
 func (r *Registry) Stock() []Stocked {
 	out := []Stocked{}
 	for _, p := range r.shelf.stock.have() {
@@ -150,7 +150,7 @@ func (r *Registry) MirrorArchives(ctx context.Context, version string) (api.Mirr
 	return out, nil
 }
 
-// Open opens one of the files that the other methods name. The tag changes with what is in it.
+// Open opens one of the files that the other methods name. The tag changes with its content.
 func (r *Registry) Open(ctx context.Context, name string) (content io.ReadSeekCloser, tag string, err error) {
 	version, _, _ := strings.Cut(strings.TrimPrefix(name, ProviderName+"_"), "_")
 	all, err := r.shelf.all(ctx, version)
@@ -206,16 +206,8 @@ func platforms(all []*parcel) string {
 	return list(out)
 }
 
-// list names each once; equal ones follow each other.
-func list(names []string) string {
-	var out []string
-	for _, n := range names {
-		if len(out) == 0 || out[len(out)-1] != n {
-			out = append(out, n)
-		}
-	}
-	return strings.Join(out, ", ")
-}
+// list names each once; equal names must follow each other.
+func list(names []string) string { return strings.Join(slices.Compact(names), ", ") }
 
 // signed is what the name of a signature ends with.
 const signed = ".sig"

@@ -220,11 +220,10 @@ func TestMadeOnce(t *testing.T) {
 	}
 	// While it is made, Terraform hears at once that there will be one; who asks for more
 	// than that, and has no time, hears nothing.
-	release, err := f.shelf.making.take(t.Context())
-	if err != nil {
+	if err := f.shelf.making.Acquire(t.Context(), 1); err != nil {
 		t.Fatal(err)
 	}
-	defer release()
+	defer f.shelf.making.Release(1)
 	ctx, cancel := context.WithCancel(t.Context())
 	if v, err := f.Versions(ctx); err != nil || len(v.Versions) != 1 {
 		t.Errorf("versions: got %+v, %v", v, err)

@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/build"
@@ -20,41 +23,28 @@ import (
 // parcel is one package.
 type parcel struct {
 	version, os, arch string
-	program           string      // tells the program in it, where a server made it
-	path              string      // "" where only others have it
-	info              fs.FileInfo // when it was summed up
+	program           string      // id of the program in it; "" if the operator has made it
+	path              string      // "" if only other servers have it
+	info              fs.FileInfo // of the file when its hashes were read
 	size              int64
-	from              []string // the servers that have it, where this one has not
+	from              []string // the servers that have it, if this one lacks it
 	sums
 }
 
 func (p *parcel) name() string { return PackageName(p.version, p.os, p.arch) }
 
-// turn is taken by one at a time. Whoever waits for it waits no longer than he wants to.
-type turn chan struct{}
-
-func (t turn) take(ctx context.Context) (release func(), err error) {
-	select {
-	case t <- struct{}{}:
-		return func() { <-t }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-// shelf holds the packages of a server: the one of the running program, which is made
-// when it is first asked for, those that servers have made before, and those that the
-// operator put there.
+// shelf holds the packages of a server: that of the running program, which is made at the first
+// request, those that servers have made before, and those of the operator.
 type shelf struct {
 	cfg    Config
 	stock  *stock
-	making turn
+	making *semaphore.Weighted
 
-	naming  turn
+	naming  *semaphore.Weighted
 	called  string // the version of the running program's package, "" until it is known
 	content [sha256.Size]byte
 
-	looking turn
+	looking *semaphore.Weighted
 	given   map[string]*parcel // by name
 	refused map[string]fs.FileInfo
 	looked  time.Time
@@ -62,14 +52,14 @@ type shelf struct {
 
 func newShelf(cfg Config) *shelf {
 	return &shelf{
-		cfg: cfg, stock: newStock(cfg), making: make(turn, 1), naming: make(turn, 1), looking: make(turn, 1),
+		cfg: cfg, stock: newStock(cfg), making: semaphore.NewWeighted(1), naming: semaphore.NewWeighted(1), looking: semaphore.NewWeighted(1),
 		given: map[string]*parcel{}, refused: map[string]fs.FileInfo{},
 	}
 }
 
 // announced returns the packages that Terraform may choose from, wherever in the cluster they
-// are: that waits for none to be made or fetched. A version is left out, as long as there is
-// another one, while a server that is asked next might not know of it.
+// are. It does not wait until they are made or fetched. It leaves out a version that another
+// server may not know yet, unless there is no other version.
 func (s *shelf) announced(ctx context.Context) ([]*parcel, error) {
 	own, err := s.blank(ctx)
 	if err != nil {
@@ -94,19 +84,18 @@ func (s *shelf) announced(ctx context.Context) ([]*parcel, error) {
 	return out, nil
 }
 
-// told reports whether other servers have heard of a package, or will before they are asked.
+// told reports whether the other servers know of a package, or will by the next request.
 func (s *shelf) told(p *parcel) bool {
 	if s.cfg.Others == nil || p.info == nil {
 		return true
 	}
 	age := s.cfg.Now().Sub(p.info.ModTime())
-	return age < 0 || age > lookAgain // the clock was put back, or it is there for long enough
+	return age < 0 || age > lookAgain // a negative age: the clock was put back
 }
 
-// all returns every package that is here, ordered by version, system and architecture, and
-// those of the given version from wherever they are. Whoever is the first to ask has them
-// made or fetched, and the end of his patience does not end that: the next one, who may be
-// he again, finds it done.
+// all returns every package of this server, ordered by version, system and architecture. It
+// fetches those of the given version that only other servers have. The first request has packages
+// made or fetched. That goes on when the request ends, so that the next one finds them.
 func (s *shelf) all(ctx context.Context, version string) ([]*parcel, error) {
 	own, err := s.owned(ctx, false)
 	if err != nil {
@@ -121,18 +110,15 @@ func (s *shelf) all(ctx context.Context, version string) ([]*parcel, error) {
 	return out, err
 }
 
-// with returns the packages and those of the operator; of some that are called the same, the
-// first.
+// with returns the given packages and those of the operator. Of packages with the same name it
+// returns the first.
 func (s *shelf) with(ctx context.Context, made []*parcel) ([]*parcel, error) {
-	release, err := s.looking.take(ctx)
-	if err != nil {
+	if err := s.looking.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer release()
+	defer s.looking.Release(1)
 	s.look()
-	for _, p := range s.given {
-		made = append(made, p)
-	}
+	made = slices.AppendSeq(made, maps.Values(s.given))
 	var out []*parcel
 	seen := map[string]bool{}
 	for _, p := range made {
@@ -150,7 +136,8 @@ func (s *shelf) with(ctx context.Context, made []*parcel) ([]*parcel, error) {
 	return out, nil
 }
 
-// share takes over what others have made, of the versions that are kept, and removes the rest.
+// share fetches what other servers have made of the versions to keep, and removes the other
+// versions.
 func (s *shelf) share(ctx context.Context) error {
 	own, err := s.blank(ctx)
 	if err != nil {
@@ -165,17 +152,16 @@ func (s *shelf) share(ctx context.Context) error {
 		return err
 	}
 	fetchErr := s.stock.fetch(ctx, true, func(p *parcel) bool { return wanted[p.stockName()] })
-	if len(s.stock.have()) > 0 { // somebody gets his provider from this cluster
+	if len(s.stock.have()) > 0 { // somebody gets the provider from this cluster
 		if _, err := s.owned(ctx, true); err != nil {
 			return errors.Join(fetchErr, err)
 		}
 	}
-	for _, writing := range []turn{s.making, s.stock.fetching} {
-		release, err := writing.take(ctx)
-		if err != nil {
+	for _, writing := range []*semaphore.Weighted{s.making, s.stock.fetching} {
+		if err := writing.Acquire(ctx, 1); err != nil {
 			return err
 		}
-		defer release()
+		defer writing.Release(1)
 	}
 	if wanted, err = keep(); err == nil {
 		s.stock.tidy(wanted)
@@ -193,16 +179,16 @@ func (s *shelf) open(p *parcel) (*os.File, error) {
 	return p.open()
 }
 
-// namePattern is what the operator's packages are called; everything else is not served.
+// namePattern matches the names of the operator's packages. Other files are not served.
 var namePattern = regexp.MustCompile(`^` + ProviderName + `_(` + build.Semantic + `)_([a-z0-9]{1,20})_([a-z0-9]{1,20})\.zip$`)
 
 const (
-	// lookAgain is how old what is known of the operator's packages may be.
+	// lookAgain is the time between two looks at the packages of the operator, or of other servers.
 	lookAgain = time.Second
 	maxGiven  = 200
 )
 
-// look finds out what the operator put there.
+// look reads the directory of the operator's packages.
 func (s *shelf) look() {
 	if age := s.cfg.Now().Sub(s.looked); age >= 0 && age < lookAgain {
 		return
@@ -238,7 +224,7 @@ func (s *shelf) look() {
 	s.given, s.refused = given, refused
 }
 
-// read sums up what is there.
+// read reads the package's hashes.
 func (p *parcel) read() error {
 	f, info, err := openRegular(p.path)
 	if err != nil {
@@ -250,7 +236,7 @@ func (p *parcel) read() error {
 	return err
 }
 
-// open opens the package, if it is still what was summed up.
+// open opens the package, unless its file has changed since read.
 func (p *parcel) open() (*os.File, error) {
 	f, info, err := openRegular(p.path)
 	if err != nil {
@@ -263,7 +249,7 @@ func (p *parcel) open() (*os.File, error) {
 	return f, nil
 }
 
-// openRegular opens a file that is neither a link nor anything else.
+// openRegular opens a regular file, and no link.
 func openRegular(path string) (*os.File, fs.FileInfo, error) {
 	before, err := os.Lstat(path)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -18,13 +19,15 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/build"
 	"github.com/tenement-fleet/tenement/internal/durable"
 )
 
-// A lock file of Terraform names one version and its hashes. So the packages that servers
-// have made stay when the program is replaced, and each server has those of the others, too.
+// A lock file of Terraform names one version and its hashes. So the packages that servers have
+// made stay when the program is replaced, and each server keeps copies of the others' packages.
 const (
 	// maxVersions and maxStock bound what is kept: the newest versions.
 	maxVersions = 15
@@ -52,32 +55,33 @@ type Stocked struct {
 	Size int64  `json:"size"`
 }
 
-// stock is the directory of the packages that servers have made. The name of a file has all
-// that its package is told by.
+// stock is the directory of the packages that servers have made. The name of a file has the
+// version, platform and hashes of its package.
 type stock struct {
 	cfg Config
 
 	mu      sync.Mutex
-	checked map[string]fs.FileInfo // by path: the files that hold what their names say
+	checked map[string]fs.FileInfo // by path: the files whose hash matches their name
 
-	asking turn
+	asking *semaphore.Weighted
 	asked  time.Time
-	offers []*parcel // what others had then
+	offers []*parcel // the packages of the other servers at that time
 
-	fetching turn
+	fetching *semaphore.Weighted
 }
 
 func newStock(cfg Config) *stock {
-	return &stock{cfg: cfg, checked: map[string]fs.FileInfo{}, asking: make(turn, 1), fetching: make(turn, 1)}
+	return &stock{cfg: cfg, checked: map[string]fs.FileInfo{}, asking: semaphore.NewWeighted(1), fetching: semaphore.NewWeighted(1)}
 }
 
 var (
 	stockPattern = regexp.MustCompile(`^(` + build.Semantic + `)_([a-z0-9]{1,20})_([a-z0-9]{1,20})_([0-9a-f]{32})_([0-9a-f]{64})_([0-9a-f]{64})\.zip$`)
-	// firstPattern is what the files were called before packages of others were kept.
+	// firstPattern matches the names that older servers have given to files: without platform and
+	// program.
 	firstPattern = regexp.MustCompile(`^(` + build.Semantic + `)_([0-9a-f]{64})_([0-9a-f]{64})\.zip$`)
 )
 
-// programID is what a stocked package says of the program in it.
+// programID names a program in the name of its package's file.
 func programID(content [sha256.Size]byte) string { return hex.EncodeToString(content[:16]) }
 
 // stockName returns the name of the file that holds a package.
@@ -147,16 +151,15 @@ func (s *stock) known(ctx context.Context) ([]*parcel, error) {
 	return out, nil
 }
 
-// others returns what the other servers have, as they said a moment ago at most.
+// others returns the packages of the other servers, which it asks again after lookAgain.
 func (s *stock) others(ctx context.Context) ([]*parcel, error) {
 	if s.cfg.Others == nil {
 		return nil, nil
 	}
-	release, err := s.asking.take(ctx)
-	if err != nil {
+	if err := s.asking.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer release()
+	defer s.asking.Release(1)
 	if age := s.cfg.Now().Sub(s.asked); age >= 0 && age < lookAgain {
 		return s.offers, nil
 	}
@@ -164,7 +167,7 @@ func (s *stock) others(ctx context.Context) ([]*parcel, error) {
 	defer cancel()
 	answers := s.cfg.Others.Stock(asking)
 	if err := ctx.Err(); err != nil {
-		return nil, err // they are not all there
+		return nil, err // some answers are missing
 	}
 	found := map[string]*parcel{}
 	for server, files := range answers {
@@ -179,17 +182,14 @@ func (s *stock) others(ctx context.Context) ([]*parcel, error) {
 			found[f.File].from = append(found[f.File].from, server)
 		}
 	}
-	s.offers = nil
-	for _, p := range found {
-		s.offers = append(s.offers, p)
-	}
+	s.offers = slices.Collect(maps.Values(found))
 	newestFirst(s.offers)
 	s.asked = s.cfg.Now()
 	return s.offers, nil
 }
 
-// fetch takes over, of the packages that others have, those that are wanted and not here. The
-// end of ctx ends the wait for them, and the transfer only if that is wanted.
+// fetch copies the wanted packages that only other servers have. The end of ctx ends the wait for
+// them. It ends the transfer only if end is true.
 func (s *stock) fetch(ctx context.Context, end bool, wanted func(*parcel) bool) error {
 	known, err := s.known(ctx)
 	if err != nil {
@@ -199,11 +199,10 @@ func (s *stock) fetch(ctx context.Context, end bool, wanted func(*parcel) bool) 
 	if len(known) == 0 {
 		return nil
 	}
-	release, err := s.fetching.take(ctx)
-	if err != nil {
+	if err := s.fetching.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer release()
+	defer s.fetching.Release(1)
 	if !end {
 		ctx = context.WithoutCancel(ctx)
 	}
@@ -217,7 +216,7 @@ func (s *stock) fetch(ctx context.Context, end bool, wanted func(*parcel) bool) 
 	return errors.Join(errs...)
 }
 
-// fetchOne takes a package over from one of those who have it.
+// fetchOne copies a package from one of the servers that have it.
 func (s *stock) fetchOne(ctx context.Context, p *parcel) error {
 	if err := os.MkdirAll(s.cfg.Dir, 0o700); err != nil {
 		return err
@@ -245,8 +244,8 @@ func (s *stock) fetchOne(ctx context.Context, p *parcel) error {
 	return errors.Join(errs...)
 }
 
-// worth returns the names of the packages to keep, of all that there are: the newest, as long
-// as the bounds hold, and in any case those of the version that runs.
+// worth returns the file names of the packages to keep: those of the running version, and of the
+// others the newest within the bounds.
 func worth(all []*parcel, runs string) map[string]bool {
 	all = slices.Clone(all)
 	newestFirst(all)
@@ -268,7 +267,7 @@ func worth(all []*parcel, runs string) map[string]bool {
 	return out
 }
 
-// tidy removes what is not to be kept, and what was left half written.
+// tidy removes the packages that are not to be kept, and files that are half written.
 func (s *stock) tidy(keep map[string]bool) {
 	entries, err := os.ReadDir(s.cfg.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -284,8 +283,8 @@ func (s *stock) tidy(keep map[string]bool) {
 	}
 }
 
-// check returns an error if the file of a package does not hold what its name says, and
-// removes it then.
+// check compares the file of a package with the hash in its name. It removes a damaged file and
+// returns an error.
 func (s *stock) check(p *parcel) error {
 	s.mu.Lock()
 	before := s.checked[p.path]

@@ -73,8 +73,13 @@ func (l *lives) store(r api.Ref) {
 	l.must(err)
 	l.last[r] = fmt.Sprint(r, " ", l.rng.Uint64())
 	l.must(os.WriteFile(l.diary(i), []byte(l.last[r]), 0o600))
-	_, err = l.cluster[0].Client.WaitInstance(l.t.Context(), r, func(i *api.Instance) (bool, error) { return !i.Observed.NoData, nil })
-	l.must(err)
+	// The owner answers with what it has not reported yet. The others show when the cluster knows.
+	for _, n := range l.cluster {
+		_, err = n.Client.WaitInstance(client.Consistent(l.t.Context()), r, func(now *api.Instance) (bool, error) {
+			return now.Observed != nil && now.Observed.Generation >= i.Generation && !now.Observed.NoData, nil
+		})
+		l.must(err)
+	}
 }
 
 // recreate removes an instance and makes it again.

@@ -36,7 +36,18 @@ func (b *trials) behave(s driver.Spec) fake.Behaviour {
 }
 
 func versioned(v string) *api.Service {
-	return &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, Env: map[string]string{"VERSION": v}}
+	return &api.Service{
+		Name: "app", Command: "true", Isolation: api.IsolationProcess, Env: map[string]string{"VERSION": v},
+		RolloutRules: &api.RolloutRules{Trial: new(api.Duration(0))},
+	}
+}
+
+// outcome returns the error of the rollout that s has.
+func outcome(t *testing.T, n *servertest.Node, s *api.Service) error {
+	t.Helper()
+	o, err := n.Client.FollowRollout(t.Context(), s, nil)
+	noError(t, err)
+	return o.Err()
 }
 
 func serves(t *testing.T, n *servertest.Node, version string, ids ...string) {
@@ -73,9 +84,8 @@ func TestBrokenServiceReachesOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken := put("broken")
-	err := c.WaitRollout(t.Context(), "app", func(*api.Rollout) {})
-	want := fmt.Sprintf("the rollout of service app has halted with revision %d in 0 of 3 instances: app:a failed: "+
-		"ended with exit code 3; it was started twice", broken.Revision)
+	err := outcome(t, nodes[0], broken)
+	want := fmt.Sprintf("revision %d of service app went back: app:a failed: ended with exit code 3", broken.Revision)
 	if !errors.Is(err, &api.Error{Code: api.CodeFailed}) || !strings.HasPrefix(err.Error(), want) {
 		t.Fatalf("got %v, want %s", err, want)
 	}
@@ -90,15 +100,14 @@ func TestBrokenServiceReachesOne(t *testing.T) {
 	if len(b.all) != 1 {
 		t.Errorf("the broken program was started for %v", b.all)
 	}
-	put("2")
-	if err := c.WaitRollout(t.Context(), "app", func(*api.Rollout) {}); err != nil {
+	if err := outcome(t, nodes[0], put("2")); err != nil {
 		t.Fatal(err)
 	}
 	serves(t, nodes[1], "2", all...)
 }
 
 // TestRolloutOutlivesTheServer: a server that is started again in the middle of a rollout, or
-// after one that halted, has everybody run what they ran.
+// after one that went back, has everybody run what they ran.
 func TestRolloutOutlivesTheServer(t *testing.T) {
 	b := &trials{}
 	cfg := servertest.Config{Machine: machine(t, b.behave), Logger: testLogger(t), DataDir: servertest.TempDir(t)}
@@ -107,28 +116,29 @@ func TestRolloutOutlivesTheServer(t *testing.T) {
 		n.Stop()
 		n = servertest.Start(t, cfg)
 	}
-	put := func(version string) {
+	put := func(version string, trial time.Duration) *api.Service {
 		t.Helper()
-		if _, err := n.Client.PutService(t.Context(), versioned(version), nil); err != nil {
-			t.Fatal(err)
-		}
+		s := versioned(version)
+		s.RolloutRules.Trial = new(api.Duration(trial))
+		s, err := n.Client.PutService(t.Context(), s, nil)
+		noError(t, err)
+		return s
 	}
-	put("1")
+	put("1", 0)
 	for _, id := range []string{"a", "b", "c"} {
 		if _, err := n.Client.PutInstance(t.Context(), &api.Instance{Service: "app", ID: id}, nil); err != nil {
 			t.Fatal(err)
 		}
 		n.Wait(ref(id), api.StateRunning)
 	}
-	put("broken")
-	if err := n.Client.WaitRollout(t.Context(), "app", func(*api.Rollout) {}); err == nil {
+	if err := outcome(t, n, put("broken", 0)); err == nil {
 		t.Fatal("a broken service is promoted")
 	}
 	n.Wait(ref("a"), api.StateRunning)
 	again()
 	serves(t, n, "1", "a", "b", "c")
 
-	put("2")
+	put("2", time.Hour)
 	if _, err := n.Client.WaitInstance(t.Context(), ref("a"), func(i *api.Instance) (bool, error) {
 		return i.ServiceRevision != 0 && i.Observed.ServiceRevision == i.ServiceRevision && i.State().Serving(), nil
 	}); err != nil {
@@ -137,7 +147,7 @@ func TestRolloutOutlivesTheServer(t *testing.T) {
 	again()
 	serves(t, n, "2", "a")
 	serves(t, n, "1", "b", "c")
-	if err := n.Client.WaitRollout(t.Context(), "app", func(*api.Rollout) {}); err != nil {
+	if err := outcome(t, n, put("2", 0)); err != nil {
 		t.Fatal(err)
 	}
 	serves(t, n, "2", "a", "b", "c")

@@ -195,6 +195,12 @@ func (l *logged) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+func (l *logged) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
 // A server whose disk was set back to before a rotation says how it comes by the new secret, and
 // that cures it.
 func TestServerSetBackToBeforeARotation(t *testing.T) {
@@ -233,7 +239,7 @@ func TestServerSetBackToBeforeARotation(t *testing.T) {
 	select {
 	case <-l.seen:
 	case <-time.After(time.Minute):
-		t.Fatalf("it does not say what to do: %s", l.text.String())
+		t.Fatalf("it does not say what to do: %s", l)
 	}
 	await := func(what string, done func(*api.Member) bool) {
 		t.Helper()

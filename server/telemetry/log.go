@@ -22,9 +22,9 @@ const (
 	FormatJSON Format = "json" // for machines
 )
 
-// NewLogger returns a logger to w of records at level and above. What looks like a
-// credential is redacted, wherever in a record it stands: the secrets of tokens, and the
-// attributes that are named as headers and fields that hold secrets.
+// NewLogger returns a logger to w for records at level and above. It redacts the secrets of
+// tokens anywhere in a record, and attributes whose names are those of headers and fields that
+// hold secrets.
 func NewLogger(w io.Writer, format Format, level slog.Leveler) (*slog.Logger, error) {
 	options := &slog.HandlerOptions{Level: level, ReplaceAttr: redact}
 	if format == FormatAuto {

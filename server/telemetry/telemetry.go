@@ -1,5 +1,5 @@
-// Package telemetry makes the node's metrics registry and its logger. Both are handed
-// around; nothing is registered with, or logged to, a global.
+// Package telemetry makes the node's metrics registry and its logger. Both are passed to whoever
+// needs them; there are no globals.
 package telemetry
 
 import (
@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
 
-// Build says what program is running.
+// Build describes the running program.
 type Build struct {
 	Version string
 }

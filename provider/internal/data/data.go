@@ -10,8 +10,11 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/datasource/schema"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 	resourceschema "github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/types"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
+	"github.com/tenement-fleet/tenement/provider/internal/managed"
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
 )
 
@@ -104,9 +107,45 @@ func computed(a resourceschema.Attribute) schema.Attribute {
 			Computed: true, MarkdownDescription: about,
 			NestedObject: schema.NestedAttributeObject{Attributes: Computed(a.NestedObject.Attributes, nil, nil)},
 		}
+	case resourceschema.MapNestedAttribute:
+		return schema.MapNestedAttribute{
+			Computed: true, MarkdownDescription: about,
+			NestedObject: schema.NestedAttributeObject{Attributes: Computed(a.NestedObject.Attributes, nil, nil)},
+		}
 	default:
 		return nil // the framework tells of an attribute that is none, in every test
 	}
+}
+
+// Text is a text that is read.
+func Text(about string) schema.StringAttribute {
+	return schema.StringAttribute{Computed: true, MarkdownDescription: about}
+}
+
+// Number is a whole number that is read.
+func Number(about string) schema.Int64Attribute {
+	return schema.Int64Attribute{Computed: true, MarkdownDescription: about}
+}
+
+// TextOf returns a text; "" is null.
+func TextOf[T ~string](s T) types.String { return managed.Text(types.StringNull(), s) }
+
+// NodeNames returns the names of the nodes, by id.
+func NodeNames(ctx context.Context, c *client.Client) (map[string]string, error) {
+	nodes, err := c.Nodes(ctx)
+	names := make(map[string]string, len(nodes))
+	for _, n := range nodes {
+		names[n.ID] = n.Name
+	}
+	return names, err
+}
+
+// Status returns a node's status as people see it: one that can be reached is up.
+func Status(n *api.Member) types.String {
+	if n.Reachable() {
+		return TextOf(api.NodeUp)
+	}
+	return TextOf(n.Status)
 }
 
 // Problem turns diagnostics that must not happen into an error.

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/tfsdk"
 
@@ -15,34 +16,25 @@ import (
 )
 
 const (
-	// nameWait is how long a create waits for the object that has its name: the same apply
-	// may be about to remove it, under another address or as another element of a list. Once
-	// the apply has had nothing else under way for nameIdle it won't, unless it waits for other
+	// nameWait is how long a create waits for the object that has its name. The same apply may be
+	// about to remove that object, which has another address or another index in a list. It won't
+	// any more once it has had nothing else under way for nameIdle, unless it waits for other
 	// providers.
 	nameWait = time.Minute
 	nameIdle = 10 * time.Second
 	namePoll = 250 * time.Millisecond
-	// leaveIdle is how long a resource that can't be removed waits for one of its name.
+	// leaveIdle is how long a resource that can't be removed waits for a create of its name.
 	leaveIdle = 2 * time.Second
 )
 
-// Create puts an object that must not be there yet. The state has it before anything is
-// waited for.
+// Create puts an object that must not exist yet. It writes the state before it waits for anything.
 func (r *Resource[M, O, P]) Create(ctx context.Context, req resource.CreateRequest, resp *resource.CreateResponse) {
-	var m M
-	resp.Diagnostics.Append(r.kind.get(ctx, req.Plan.Raw, &m, req.Plan.Get)...)
-	c := r.remote.Client(&resp.Diagnostics)
-	if resp.Diagnostics.HasError() {
+	ctx, ch := r.begin(ctx, req.Plan.Raw, req.Plan.Get, timeouts.Value.Create, true, &resp.Diagnostics)
+	if ch == nil {
 		return
 	}
-	ctx, cancel := bounded(ctx, P(&m).Options().Timeouts.Create, DefaultCreate, &resp.Diagnostics)
-	defer cancel()
-	ctx, done := r.remote.Begin(ctx, true)
-	defer done()
-	want := r.expand(ctx, &m, &resp.Diagnostics)
-	if want == nil {
-		return
-	}
+	defer ch.end()
+	c, m, want := ch.client, &ch.model, ch.object
 	none := tfsdk.State{Schema: req.Plan.Schema}
 	if !r.secrets(ctx, Secrets[O]{Config: req.Config, Plan: req.Plan, State: none, To: want}, &resp.Diagnostics) {
 		return
@@ -52,14 +44,13 @@ func (r *Resource[M, O, P]) Create(ctx context.Context, req resource.CreateReque
 		r.remote.Report(ctx, &resp.Diagnostics, r.kind.Schema, "Cannot create "+r.name(want), err)
 		return
 	}
-	r.save(ctx, c, &m, want, got, saved[M]{state: &resp.State, identity: resp.Identity, private: resp.Private, diags: &resp.Diagnostics})
-	r.wait(ctx, c, &m, got, true, &resp.State, resp.Private, &resp.Diagnostics)
+	r.save(ctx, c, m, want, got, saved[M]{state: &resp.State, identity: resp.Identity, private: resp.Private, diags: &resp.Diagnostics})
+	r.wait(ctx, c, m, got, true, &resp.State, resp.Private, &resp.Diagnostics)
 }
 
-// create puts an object that must not be there yet, as soon as its name is free. An object
-// that is there is somebody's, however alike it is: to take it over would be to remove it one
-// day. An own create of which nobody heard the answer is repeated by the client, and known
-// again by the cluster.
+// create puts an object as soon as its name is free. It never takes over an existing object,
+// however alike: a destroy would later remove somebody else's object. When the answer of a create
+// is lost the client repeats it, and the cluster recognizes it.
 func (r *Resource[M, O, P]) create(ctx context.Context, c *client.Client, want *O) (*O, error) {
 	patience, cancel := context.WithTimeout(ctx, nameWait)
 	defer cancel()
@@ -83,9 +74,9 @@ func (r *Resource[M, O, P]) create(ctx context.Context, c *client.Client, want *
 	}
 }
 
-// leave offers an object that can't be removed to a create that waits for its name, as the
-// resource may have been renamed. It returns why, if there is none.
-func (r *Resource[M, O, P]) leave(ctx context.Context, o *O, known *uint64, why error) error {
+// offer gives an object that can't be removed to a create that waits for its name: the resource may
+// have been renamed. Without such a create it returns why.
+func (r *Resource[M, O, P]) offer(ctx context.Context, o *O, known *uint64, why error) error {
 	inVain, resume := remote.InVain(ctx, leaveIdle)
 	defer resume()
 	offer := remote.Offer{Revision: known, Taken: make(chan error, 1)}
@@ -103,8 +94,8 @@ func (r *Resource[M, O, P]) leave(ctx context.Context, o *O, known *uint64, why 
 	}
 }
 
-// untilFree returns once the name of an object may be free, or why it will not be; or the offer
-// of the resource that had it until now.
+// untilFree returns nil once the name of an object may be free, or the offer of the resource that
+// has the object now. The error says why the name won't be free.
 func (r *Resource[M, O, P]) untilFree(ctx context.Context, c *client.Client, want *O) (*remote.Offer, error) {
 	inVain, resume := remote.InVain(ctx, nameIdle)
 	defer resume()
@@ -114,12 +105,12 @@ func (r *Resource[M, O, P]) untilFree(ctx context.Context, c *client.Client, wan
 			return &offer, nil
 		case <-time.After(namePoll):
 		case <-ctx.Done():
-			return nil, r.taken(want)
+			return nil, r.errTaken(want)
 		}
 		got, err := r.kind.Get(ctx, c, r.kind.KeyOf(want))
 		switch {
 		case ctx.Err() != nil:
-			return nil, r.taken(want)
+			return nil, r.errTaken(want)
 		case IsCode(err, api.CodeNotFound):
 			return nil, nil
 		case err != nil:
@@ -131,13 +122,13 @@ func (r *Resource[M, O, P]) untilFree(ctx context.Context, c *client.Client, wan
 			}
 		}
 		if inVain() {
-			return nil, r.taken(want)
+			return nil, r.errTaken(want)
 		}
 	}
 }
 
-// taken is the error of a create whose name somebody has.
-func (r *Resource[M, O, P]) taken(want *O) error {
+// errTaken is the error of a create whose name another object has.
+func (r *Resource[M, O, P]) errTaken(want *O) error {
 	return api.Errorf(api.CodeConflict, `%s exists already, and this apply does not remove it first.
 
 If the resource was renamed, add this, with both addresses, and it stays as it is:

@@ -13,30 +13,32 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 )
 
-// layout is which field of a model has which attribute. The framework looks for that anew
-// at each of some four looks at a resource in a plan, with a regular expression for every
-// field: a tenth of the CPU of a plan.
+// layout maps the attributes of a schema to the fields of a model. The framework finds them anew
+// each of the four or so times that a plan reads a resource, with a regular expression for every
+// field. That costs a fifth of the provider's CPU time.
 type layout struct {
 	once   sync.Once
-	fields []field // none if the framework has to do it
+	fields []field // nil if the framework has to read the model
 }
 
 type field struct {
 	name  string
 	typ   attr.Type
-	index int
+	index []int
 	goes  reflect.Type // into the model
 }
 
 func layoutOf(model reflect.Type, s schema.Schema) []field {
 	value, out := reflect.TypeFor[attr.Value](), []field(nil)
-	for n := range model.NumField() {
-		f := model.Field(n)
+	for _, f := range reflect.VisibleFields(model) {
+		if f.Anonymous {
+			continue // its fields follow
+		}
 		a, ok := s.Attributes[f.Tag.Get("tfsdk")]
 		if !ok || !f.Type.Implements(value) {
 			return nil
 		}
-		out = append(out, field{name: f.Tag.Get("tfsdk"), typ: a.GetType(), index: n, goes: f.Type})
+		out = append(out, field{name: f.Tag.Get("tfsdk"), typ: a.GetType(), index: f.Index, goes: f.Type})
 	}
 	if len(out) != len(s.Attributes) {
 		return nil
@@ -44,7 +46,7 @@ func layoutOf(model reflect.Type, s schema.Schema) []field {
 	return out
 }
 
-// get fills a model. What is not as it should be is left to the framework to tell.
+// get fills a model. It leaves a value that does not fit to the framework, which reports it.
 func (k *Kind[M, O, P]) get(ctx context.Context, raw tftypes.Value, m *M, otherwise func(context.Context, any) diag.Diagnostics) diag.Diagnostics {
 	k.layout.once.Do(func() { k.layout.fields = layoutOf(reflect.TypeFor[M](), k.Schema) })
 	if fill(ctx, k.layout.fields, raw, reflect.ValueOf(m).Elem()) {
@@ -70,7 +72,7 @@ func fill(ctx context.Context, fields []field, raw tftypes.Value, model reflect.
 				return false
 			}
 		}
-		model.Field(f.index).Set(reflect.ValueOf(v))
+		model.FieldByIndex(f.index).Set(reflect.ValueOf(v))
 	}
 	return true
 }

@@ -7,17 +7,17 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 )
 
-// wroteKey is where the private state has what the last write said, for a Kind with Wrote.
+// wroteKey is the key in the private state of what Kind.Wrote returned for the last write.
 const wroteKey = "wrote"
 
-// noteWrite remembers what a write said.
+// noteWrite stores what a write has set.
 func (r *Resource[M, O, P]) noteWrite(ctx context.Context, o *O, to Private, diags *diag.Diagnostics) {
 	if r.kind.Wrote != nil {
 		diags.Append(to.SetKey(ctx, wroteKey, []byte(strconv.FormatUint(r.kind.Wrote(o), 10)))...)
 	}
 }
 
-// wrote returns what the last write said, and whether that is known.
+// wrote returns what the last write has set, and whether that is known.
 func wrote(ctx context.Context, p Private, diags *diag.Diagnostics) (uint64, bool) {
 	text, problems := p.GetKey(ctx, wroteKey)
 	diags.Append(problems...)
@@ -25,9 +25,9 @@ func wrote(ctx context.Context, p Private, diags *diag.Diagnostics) (uint64, boo
 	return n, err == nil
 }
 
-// leaves reports whether a delete has nothing to undo: what the object is like now, as the
-// state knows it, is somebody else's doing.
-func (r *Resource[M, O, P]) leaves(ctx context.Context, o *O, p Private, diags *diag.Diagnostics) bool {
+// nothingToUndo reports whether somebody else has changed the object since the last write, so
+// that a delete leaves it as it is.
+func (r *Resource[M, O, P]) nothingToUndo(ctx context.Context, o *O, p Private, diags *diag.Diagnostics) bool {
 	if r.kind.Wrote == nil {
 		return false
 	}

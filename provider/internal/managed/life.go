@@ -9,10 +9,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 	"github.com/hashicorp/terraform-plugin-framework/tfsdk"
+	"github.com/hashicorp/terraform-plugin-go/tftypes"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
@@ -20,41 +22,68 @@ import (
 
 // The bounds of operations for which the configuration's timeouts say nothing.
 const (
-	DefaultCreate = 10 * time.Minute
-	DefaultRead   = 2 * time.Minute
-	DefaultUpdate = 10 * time.Minute
-	DefaultDelete = 10 * time.Minute
+	changeTimeout = 10 * time.Minute
+	readTimeout   = 2 * time.Minute
 )
 
-// The private state has the object's revision, which is no attribute since it changes with
-// everything that anybody does, and when it was created, which tells it from others that have
-// had its name.
+// change is the creation, update or removal of an object.
+type change[M, O any] struct {
+	model  M
+	object *O // that the model describes
+	client *client.Client
+	end    func()
+}
+
+// begin begins a change, which counts among those under way until it ends. Puts says that it
+// removes nothing. What is returned is nil with an error.
+func (r *Resource[M, O, P]) begin(
+	ctx context.Context, raw tftypes.Value, get func(context.Context, any) diag.Diagnostics, limit timeout, puts bool, diags *diag.Diagnostics,
+) (context.Context, *change[M, O]) {
+	ch := &change[M, O]{}
+	diags.Append(r.kind.get(ctx, raw, &ch.model, get)...)
+	if ch.client = r.remote.Client(diags); diags.HasError() {
+		return ctx, nil
+	}
+	ctx, cancel := bounded(ctx, P(&ch.model).Options().Timeouts, limit, changeTimeout, diags)
+	if ch.object = r.expand(ctx, &ch.model, diags); ch.object == nil {
+		cancel()
+		return ctx, nil
+	}
+	ctx, done := r.remote.Begin(ctx, puts)
+	ch.end = func() { done(); cancel() }
+	return ctx, ch
+}
+
+// The private state has the object's revision, and when the object was created. The revision is no
+// attribute: every change by anybody would show in plans. The time of creation distinguishes the
+// object from others that have had its name.
 const (
 	revisionKey = "revision"
 	createdKey  = "created"
 )
 
-// Read brings the state up to date. It writes nothing that means the same otherwise.
+// Read brings the state up to date. It keeps the spelling of what has not changed its meaning.
 func (r *Resource[M, O, P]) Read(ctx context.Context, req resource.ReadRequest, resp *resource.ReadResponse) {
 	var m M
 	resp.Diagnostics.Append(r.kind.get(ctx, req.State.Raw, &m, req.State.Get)...)
 	if resp.Diagnostics.HasError() {
 		return
 	}
-	ctx, cancel := bounded(ctx, P(&m).Options().Timeouts.Read, DefaultRead, &resp.Diagnostics)
+	ctx, cancel := bounded(ctx, P(&m).Options().Timeouts, timeouts.Value.Read, readTimeout, &resp.Diagnostics)
 	defer cancel()
 	was := r.expand(ctx, &m, &resp.Diagnostics)
 	if was == nil {
 		return
 	}
-	// First of all, for a Terraform that keeps no identities: one is due even for what is gone.
+	// First of all: the framework wants an identity even for an object that is gone, and an older
+	// Terraform keeps none.
 	r.identify(ctx, resp.Identity, was, &resp.Diagnostics)
 	if !r.remote.Known() {
 		return
 	}
 	c := r.remote.Client(&resp.Diagnostics)
 	got, err := r.kind.Get(ctx, c, r.kind.KeyOf(was))
-	if IsCode(err, api.CodeNotFound) { // by a server that may be cut off
+	if IsCode(err, api.CodeNotFound) { // the server may be cut off: ask the leader
 		got, err = r.kind.Get(client.Consistent(ctx), c, r.kind.KeyOf(was))
 	}
 	if IsCode(err, api.CodeNotFound) {
@@ -66,31 +95,32 @@ func (r *Resource[M, O, P]) Read(ctx context.Context, req resource.ReadRequest, 
 		return
 	}
 	before := m
-	r.recheck(ctx, c, &m, got, resp.Private, &resp.Diagnostics)
+	r.track(ctx, nil, &m, got, resp.Private, &resp.Diagnostics)
+	r.checkReady(ctx, c, &m, got, resp.Private, &resp.Diagnostics)
 	r.save(ctx, c, &m, was, got, saved[M]{state: &resp.State, private: resp.Private, diags: &resp.Diagnostics, before: &before})
 }
 
 // Update replaces the object, unless somebody else has changed it since the plan was made.
 func (r *Resource[M, O, P]) Update(ctx context.Context, req resource.UpdateRequest, resp *resource.UpdateResponse) {
-	var m M
-	resp.Diagnostics.Append(r.kind.get(ctx, req.Plan.Raw, &m, req.Plan.Get)...)
-	c := r.remote.Client(&resp.Diagnostics)
-	if resp.Diagnostics.HasError() {
+	ctx, ch := r.begin(ctx, req.Plan.Raw, req.Plan.Get, timeouts.Value.Update, true, &resp.Diagnostics)
+	if ch == nil {
 		return
 	}
-	ctx, cancel := bounded(ctx, P(&m).Options().Timeouts.Update, DefaultUpdate, &resp.Diagnostics)
-	defer cancel()
-	ctx, done := r.remote.Begin(ctx, true)
-	defer done()
-	want := r.expand(ctx, &m, &resp.Diagnostics)
-	if want == nil {
-		return
-	}
+	defer ch.end()
+	c, m, want := ch.client, &ch.model, ch.object
 	summary := "Cannot update " + r.name(want)
+	known := revision(ctx, req.Private, &resp.Diagnostics)
 	s := Secrets[O]{Config: req.Config, Plan: req.Plan, State: req.State, To: want}
 	if r.kind.Secrets != nil {
 		var err error
-		if s.Current, err = r.kind.Get(ctx, c, r.kind.KeyOf(want)); err != nil {
+		s.Current, err = r.kind.Get(ctx, c, r.kind.KeyOf(want))
+		if err == nil && known != nil && r.kind.Revision(s.Current) < *known { // this server lags
+			s.Current, err = r.kind.Get(client.Consistent(ctx), c, r.kind.KeyOf(want))
+		}
+		if IsCode(err, api.CodeNotFound) {
+			err = errRemoved
+		}
+		if err != nil {
 			r.remote.Report(ctx, &resp.Diagnostics, nil, summary, err)
 			return
 		}
@@ -98,22 +128,25 @@ func (r *Resource[M, O, P]) Update(ctx context.Context, req resource.UpdateReque
 	if !r.secrets(ctx, s, &resp.Diagnostics) {
 		return
 	}
-	known := revision(ctx, req.Private, &resp.Diagnostics)
-	got, err := r.put(ctx, c, r.former(ctx, req.State, want, &resp.Diagnostics), want, known)
+	got, err := r.put(ctx, c, r.formerKey(ctx, req.State, want, &resp.Diagnostics), want, known)
 	if err != nil {
 		r.remote.Report(ctx, &resp.Diagnostics, r.kind.Schema, summary, err)
 		return
 	}
-	r.save(ctx, c, &m, want, got, saved[M]{state: &resp.State, identity: resp.Identity, private: resp.Private, diags: &resp.Diagnostics})
-	r.wait(ctx, c, &m, got, false, &resp.State, resp.Private, &resp.Diagnostics)
+	r.save(ctx, c, m, want, got, saved[M]{state: &resp.State, identity: resp.Identity, private: resp.Private, diags: &resp.Diagnostics})
+	r.track(ctx, &req.State, m, got, resp.Private, &resp.Diagnostics)
+	r.wait(ctx, c, m, got, false, &resp.State, resp.Private, &resp.Diagnostics)
 }
 
-// again finds out whether a write that was refused because of another one is done all the
-// same: by an earlier try that nobody answered, or by somebody who wanted the same.
-func (r *Resource[M, O, P]) again(ctx context.Context, c *client.Client, want *O, known uint64) (*O, error) {
-	got, err := r.current(ctx, c, want, known)
+var errRemoved = api.Errorf(api.CodeConflict, "it was removed since Terraform last read it. Apply again: Terraform will see that, and create it anew")
+
+// doneAnyway looks at the object after a write was refused because of another write. If the
+// object is as wanted that is a success: an earlier try has changed it and its answer was lost,
+// or somebody has made the same change.
+func (r *Resource[M, O, P]) doneAnyway(ctx context.Context, c *client.Client, want *O, known uint64) (*O, error) {
+	got, err := r.readNewer(ctx, c, want, known)
 	if IsCode(err, api.CodeNotFound) {
-		return nil, api.Errorf(api.CodeConflict, "it was removed since Terraform last read it. Apply again: Terraform will see that, and create it anew")
+		return nil, errRemoved
 	}
 	if err == nil {
 		err = r.respell(ctx, c, want, got)
@@ -122,14 +155,15 @@ func (r *Resource[M, O, P]) again(ctx context.Context, c *client.Client, want *O
 		return nil, err
 	}
 	if r.kind.Same(got, want) {
-		return r.settle(ctx, c, want, got)
+		return r.putSecrets(ctx, c, want, got)
 	}
-	return nil, r.changed(got)
+	return nil, r.errChanged(got)
 }
 
-// current reads an object that is certainly not at revision old any more, 0 for absent: the
-// leader has said so. The server that is asked may hear of it in a moment only.
-func (r *Resource[M, O, P]) current(ctx context.Context, c *client.Client, o *O, old uint64) (*O, error) {
+// readNewer reads an object that the leader says is no longer at revision old, where 0 means
+// absent. The server that answers may learn of the newer revision a moment later, so readNewer
+// repeats.
+func (r *Resource[M, O, P]) readNewer(ctx context.Context, c *client.Client, o *O, old uint64) (*O, error) {
 	for n := 1; ; n++ {
 		got, err := r.kind.Get(ctx, c, r.kind.KeyOf(o))
 		behind := err == nil && r.kind.Revision(got) == old || old == 0 && IsCode(err, api.CodeNotFound)
@@ -149,43 +183,38 @@ const (
 	behindPause = 25 * time.Millisecond
 )
 
-// settle makes sure that what is the same to look at has the same secrets: they are put
-// once more, which changes nothing if it has.
-func (r *Resource[M, O, P]) settle(ctx context.Context, c *client.Client, want, got *O) (*O, error) {
+// putSecrets puts an object again that looks as wanted, since its secrets can't be compared. That
+// changes nothing if they are the same.
+func (r *Resource[M, O, P]) putSecrets(ctx context.Context, c *client.Client, want, got *O) (*O, error) {
 	if r.kind.Secrets == nil {
 		return got, nil
 	}
 	at := r.kind.Revision(got)
 	out, err := r.kind.Put(ctx, c, want, &at)
 	if IsCode(err, api.CodeStaleRevision) {
-		return nil, r.changed(got)
+		return nil, r.errChanged(got)
 	}
 	return out, err
 }
 
-// changed is the error of a write that somebody else was faster than.
-func (r *Resource[M, O, P]) changed(got *O) error {
+// errChanged is the error of a write to an object that somebody else has changed.
+func (r *Resource[M, O, P]) errChanged(got *O) error {
 	return api.Errorf(api.CodeConflict, "somebody else has changed %s since Terraform last read it: it is at revision %d by now, and nothing was written. "+
 		"Plan again, without -refresh=false: that reads first, and shows what would be undone", r.name(got), r.kind.Revision(got))
 }
 
 // Delete removes the object. One that is gone already is removed.
 func (r *Resource[M, O, P]) Delete(ctx context.Context, req resource.DeleteRequest, resp *resource.DeleteResponse) {
-	var m M
-	resp.Diagnostics.Append(r.kind.get(ctx, req.State.Raw, &m, req.State.Get)...)
-	c := r.remote.Client(&resp.Diagnostics)
-	if resp.Diagnostics.HasError() {
+	ctx, ch := r.begin(ctx, req.State.Raw, req.State.Get, timeouts.Value.Delete, false, &resp.Diagnostics)
+	if ch == nil {
 		return
 	}
-	ctx, cancel := bounded(ctx, P(&m).Options().Timeouts.Delete, DefaultDelete, &resp.Diagnostics)
-	defer cancel()
-	ctx, done := r.remote.Begin(ctx, false)
-	defer done()
-	o := r.expand(ctx, &m, &resp.Diagnostics)
-	if o == nil || r.leaves(ctx, o, req.Private, &resp.Diagnostics) {
+	defer ch.end()
+	c, o := ch.client, ch.object
+	if r.nothingToUndo(ctx, o, req.Private, &resp.Diagnostics) {
 		return
 	}
-	if P(&m).Options().Now {
+	if P(&ch.model).Options().Now {
 		ctx = client.Now(ctx)
 	}
 	err := r.remove(ctx, c, o, revision(ctx, req.Private, &resp.Diagnostics))
@@ -194,11 +223,11 @@ func (r *Resource[M, O, P]) Delete(ctx context.Context, req resource.DeleteReque
 		switch {
 		case IsCode(problem, api.CodeNotFound):
 			return
-		case problem != nil: // which says less than err
-		case r.succeeds(ctx, got, req.Private, &resp.Diagnostics):
-			return // the one that was meant is gone
+		case problem != nil: // err says more
+		case r.isAnother(ctx, got, req.Private, &resp.Diagnostics):
+			return // the resource's own object is gone
 		case IsCode(err, api.CodeStaleRevision):
-			err = r.changed(got)
+			err = r.errChanged(got)
 		}
 	}
 	if !IsCode(err, api.CodeNotFound) {
@@ -206,8 +235,8 @@ func (r *Resource[M, O, P]) Delete(ctx context.Context, req resource.DeleteReque
 	}
 }
 
-// succeeds reports whether an object is another one than the state knows by its name.
-func (r *Resource[M, O, P]) succeeds(ctx context.Context, got *O, p Private, diags *diag.Diagnostics) bool {
+// isAnother reports whether an object is not the one in the state, but has its name.
+func (r *Resource[M, O, P]) isAnother(ctx context.Context, got *O, p Private, diags *diag.Diagnostics) bool {
 	created, problems := p.GetKey(ctx, createdKey)
 	diags.Append(problems...)
 	return len(created) > 0 && string(created) != r.created(got)
@@ -221,13 +250,14 @@ func (r *Resource[M, O, P]) created(o *O) string {
 	return strconv.Quote(r.kind.Created(o).UTC().Format(time.RFC3339Nano))
 }
 
-// remove deletes an object, or leaves it to a resource that was given its name if it is in use.
-// A server that knows of none may be cut off: until the leader says so too, it is tried again.
+// remove deletes an object. If the object is in use it offers it to a resource that has got its
+// name. A server that does not know the object may be cut off, so remove tries again until the
+// leader does not know it either.
 func (r *Resource[M, O, P]) remove(ctx context.Context, c *client.Client, o *O, known *uint64) error {
 	if r.kind.InUse != nil {
 		switch err := r.kind.InUse(ctx, c, o); {
 		case IsCode(err, api.CodeConflict):
-			return r.leave(ctx, o, known, err)
+			return r.offer(ctx, o, known, err)
 		case err != nil:
 			return err
 		}
@@ -243,16 +273,16 @@ func (r *Resource[M, O, P]) remove(ctx context.Context, c *client.Client, o *O, 
 	}
 }
 
-// saved is where an object goes to.
+// saved is where save writes an object.
 type saved[M any] struct {
 	state    *tfsdk.State
-	identity *tfsdk.ResourceIdentity // nil where it is told already
+	identity *tfsdk.ResourceIdentity // nil if it has been written
 	private  Private
 	diags    *diag.Diagnostics
-	before   *M // what the state has; nil if that is something else
+	before   *M // the model in the state; nil if the state is to be replaced
 }
 
-// save puts an object into the state, spelled as it was.
+// save writes an object to the state, and keeps the spelling of was.
 func (r *Resource[M, O, P]) save(ctx context.Context, c *client.Client, m *M, was, got *O, to saved[M]) {
 	if err := r.respell(ctx, c, was, got); err != nil {
 		to.diags.AddWarning("Cannot compare "+r.name(got), err.Error())
@@ -286,15 +316,22 @@ func (r *Resource[M, O, P]) respell(ctx context.Context, c *client.Client, as, o
 	return r.kind.Respell(ctx, c, as, o)
 }
 
-// wait waits as the model says. An apply that was cancelled is no failure of the object:
-// it stays as it is, untainted.
+// wait waits for what wait_for names. A cancelled apply does not taint the object.
 func (r *Resource[M, O, P]) wait(ctx context.Context, c *client.Client, m *M, o *O, created bool, state *tfsdk.State, private Private, diags *diag.Diagnostics) {
 	waitFor := P(m).Options().WaitFor
 	if r.kind.Wait == nil || waitFor == WaitNone || diags.HasError() {
 		return
 	}
+	written := r.kind.Revision(o)
 	err := r.kind.Wait(ctx, c, o, waitFor)
-	diags.Append(P(m).Flatten(ctx, o)...) // which Wait may have brought up to date
+	if err == nil && created && waitFor == WaitHealthy && r.kind.Trial != nil {
+		err = r.kind.Trial(ctx, c, o)
+	}
+	if now := r.kind.Revision(o); err != nil && now != written { // the cluster has undone the write
+		diags.Append(private.SetKey(ctx, revisionKey, strconv.AppendUint(nil, now, 10))...)
+	}
+	r.track(ctx, nil, m, o, private, diags)
+	diags.Append(P(m).Flatten(ctx, o)...) // Wait may have updated o
 	diags.Append(state.Set(ctx, m)...)
 	r.noteWait(ctx, err != nil, private, diags)
 	switch {
@@ -308,6 +345,19 @@ func (r *Resource[M, O, P]) wait(ctx context.Context, c *client.Client, m *M, o 
 				"The next apply destroys it and creates it anew, unless terraform untaint keeps it.")
 		}
 	}
+}
+
+// track calls Kind.Track. Prior is the state before an update, else nil.
+func (r *Resource[M, O, P]) track(ctx context.Context, prior *tfsdk.State, m *M, o *O, private Private, diags *diag.Diagnostics) {
+	if r.kind.Track == nil {
+		return
+	}
+	var before *M
+	if prior != nil {
+		before = new(M)
+		diags.Append(r.kind.get(ctx, prior.Raw, before, prior.Get)...)
+	}
+	diags.Append(r.kind.Track(ctx, r.remote.Client(diags), before, m, o, private)...)
 }
 
 func (r *Resource[M, O, P]) secrets(ctx context.Context, s Secrets[O], diags *diag.Diagnostics) bool {
@@ -331,11 +381,12 @@ func (r *Resource[M, O, P]) name(o *O) string {
 	return r.kind.Title + " " + strings.Join(r.kind.KeyOf(o), ":")
 }
 
+// timeout is one of the methods of [timeouts.Value].
+type timeout func(t timeouts.Value, ctx context.Context, otherwise time.Duration) (time.Duration, diag.Diagnostics)
+
 // bounded returns ctx with the time-out of the configuration.
-func bounded(
-	ctx context.Context, of func(context.Context, time.Duration) (time.Duration, diag.Diagnostics), otherwise time.Duration, diags *diag.Diagnostics,
-) (context.Context, context.CancelFunc) {
-	d, problems := of(ctx, otherwise)
+func bounded(ctx context.Context, t timeouts.Value, of timeout, otherwise time.Duration, diags *diag.Diagnostics) (context.Context, context.CancelFunc) {
+	d, problems := of(t, ctx, otherwise)
 	diags.Append(problems...)
 	return context.WithTimeout(ctx, d)
 }

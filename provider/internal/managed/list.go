@@ -17,10 +17,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
 )
 
-// Filter restricts what is listed. Zero fields don't.
-type Filter struct{ Service string }
-
-// Lister is the list resource of some kind: what terraform query finds, and can import.
+// Lister is the list resource of a kind: terraform query finds objects with it, to import them.
 type Lister[M, O any, P Model[M, O]] struct {
 	kind   *Kind[M, O, P]
 	remote *remote.Remote
@@ -57,11 +54,9 @@ func (l *Lister[M, O, P]) Configure(_ context.Context, req resource.ConfigureReq
 // List implements list.ListResource.
 func (l *Lister[M, O, P]) List(ctx context.Context, req list.ListRequest, stream *list.ListResultsStream) {
 	var diags diag.Diagnostics
-	var f Filter
+	var service types.String
 	if l.kind.OfService {
-		var service types.String
 		diags.Append(req.Config.GetAttribute(ctx, path.Root("service"), &service)...)
-		f.Service = service.ValueString()
 	}
 	var all []*O
 	c := l.remote.Client(&diags)
@@ -69,7 +64,7 @@ func (l *Lister[M, O, P]) List(ctx context.Context, req list.ListRequest, stream
 		bounded, cancel := context.WithTimeout(ctx, listTimeout)
 		defer cancel()
 		var err error
-		all, err = l.kind.List(bounded, c, f)
+		all, err = l.kind.List(bounded, c, service.ValueString())
 		l.remote.Report(ctx, &diags, nil, "Cannot list what there is of ten_"+l.kind.Type, err)
 	}
 	if diags.HasError() {

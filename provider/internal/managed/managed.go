@@ -1,6 +1,6 @@
-// Package managed is what the provider's resources have in common: the life of an object
-// that has a name, a revision and a PUT. Each resource adds its schema, its model and
-// what is particular to it as a [Kind].
+// Package managed is what the provider's resources have in common: it creates, reads, updates and
+// deletes an object that has a name, a revision and a PUT. Each resource adds its schema, its model
+// and its own functions as a [Kind].
 package managed
 
 import (
@@ -25,17 +25,20 @@ type Model[M, O any] interface {
 	// Expand returns the object that the model describes. What is null or unknown gets the
 	// API's default.
 	Expand(ctx context.Context) (*O, diag.Diagnostics)
-	// Flatten makes the model describe the object. Values that mean the same keep their
-	// spelling; what the API knows nothing of, such as timeouts, stays.
+	// Flatten makes the model describe the object. It keeps the spelling of values that mean the
+	// same, and attributes that the API does not know, such as timeouts.
 	Flatten(ctx context.Context, o *O) diag.Diagnostics
-	// Options returns what the model says beside the object.
+	// Options returns the options in the model, which are no part of the object.
 	Options() Options
 }
 
-// Options is what a model says beside the object.
+// Options are those of a resource's attributes that say how to apply it.
 type Options struct {
+	// Strict makes a plan show an object that is not ready, even if no apply has waited for it.
+	Strict bool
+
 	WaitFor  string // "" if the resource has nothing to wait for
-	Now      bool   // a destroy ends its programs, whatever routes lead to them
+	Now      bool   // a destroy ends its programs at once, even if a route leads to them
 	Timeouts timeouts.Value
 }
 
@@ -77,52 +80,58 @@ type Kind[M, O any, P Model[M, O]] struct {
 	Delete func(ctx context.Context, c *client.Client, o *O, ifMatch *uint64) error
 	// Validate checks an object, its defaults filled in.
 	Validate func(*O) error
-	// Revision returns the object's revision and Same whether two say the same, whoever
-	// declared them.
+	// Revision returns the object's revision. Same reports whether two objects are the same,
+	// whoever declared them.
 	Revision func(*O) uint64
-	Same     func(a, b *O) bool
+	Same     func(got, want *O) bool
 
 	// What follows may be nil.
 
-	// Created returns when an object was created, which tells it from others that have had its
-	// name. Nil for what is neither created nor removed.
+	// Created returns when an object was created, which distinguishes it from others that have had
+	// its name. Nil for objects that the provider neither creates nor removes.
 	Created func(*O) time.Time
-	// Wrote is for what was there before it was managed: it stands for what a write says of the
-	// object, 0 for nothing. A delete leaves alone what is not as the last write said.
+	// Wrote is for objects that existed before the resource. It returns a number for what a write
+	// sets of the object, 0 for nothing. A delete changes nothing if the object is not as the last
+	// write has set it.
 	Wrote func(*O) uint64
-	// Rename is Put for an object that has had another name until now. Without it another name
-	// means another object, by [NameAttribute].
+	// Rename is Put for an object that gets another name. Without it another name means another
+	// object; see [NameAttribute].
 	Rename func(ctx context.Context, c *client.Client, from Key, o *O, ifMatch *uint64) (*O, error)
-	// Claim says why an object that has the name of one to be created will not go.
+	// Claim returns an error if an object can't be managed, because somebody else declares it.
 	Claim func(*O) error
-	// Respell spells a part of o as in the other where that means the same to the cluster.
+	// Respell gives parts of o the spelling that they have in as, if both mean the same.
 	Respell func(ctx context.Context, c *client.Client, as, o *O) error
-	// Secrets adds what is in write-only attributes of the configuration to the object. The
-	// API never answers it, so that Same can't tell.
+	// Secrets adds the write-only attributes of the configuration to the object. The API never
+	// returns them, so Same can't compare them.
 	Secrets func(ctx context.Context, s Secrets[O]) diag.Diagnostics
-	// Wait returns once the object is as Options.WaitFor wants it, or with the reason why not.
-	// What it changes in o becomes part of the state.
+	// Wait returns once the object is as Options.WaitFor wants it, or an error that says why not.
+	// Its changes of o become part of the state.
 	Wait func(ctx context.Context, c *client.Client, o *O, waitFor string) error
+	// Trial follows Wait when a new object has become healthy. Its error says that it did not stay so.
+	Trial func(ctx context.Context, c *client.Client, o *O) error
 	// Unready says why the object is not as Options.WaitFor wants it, "" if it is. It is for a
 	// [Waiter].
 	Unready func(ctx context.Context, c *client.Client, o *O, waitFor string) (string, error)
-	// Plan completes a plan and tells by a dry run what would go wrong.
+	// Track keeps attributes up to date that only the private state can tell. It is called after the
+	// write of an update, with the model before it, and with nil after each wait and read.
+	Track func(ctx context.Context, c *client.Client, before, m *M, o *O, private Private) diag.Diagnostics
+	// Plan completes a plan, and reports what a dry run says would go wrong.
 	Plan func(ctx context.Context, p Planning[M])
 	// PlanRemoval is told what a plan removes.
 	PlanRemoval func(r *remote.Remote, state *M)
-	// Check validates a configuration beyond what the API's own rules say.
+	// Check validates a configuration by rules that the API does not have.
 	Check func(ctx context.Context, config *M) diag.Diagnostics
 	// LooksAt names the other attributes that the API's rules for one look at.
 	LooksAt map[string][]string
-	// InUse is the error with which Delete refuses, if any.
+	// InUse returns an error if the object must not be deleted.
 	InUse func(ctx context.Context, c *client.Client, o *O) error
 	// Upgrades convert states of older schema versions.
 	Upgrades map[int64]resource.StateUpgrader
 	// Moves convert the states of other resources.
 	Moves []resource.StateMover
-	// List returns the objects that there are, for [NewList].
-	List func(ctx context.Context, c *client.Client, f Filter) ([]*O, error)
-	// OfService says that the objects belong to services.
+	// List returns the objects that there are, for [NewList]; with OfService those of one service,
+	// if that is not "".
+	List      func(ctx context.Context, c *client.Client, service string) ([]*O, error)
 	OfService bool
 
 	layout layout
@@ -133,7 +142,7 @@ type IdentityAttribute struct{ Name, About string }
 
 // Secrets is what Kind.Secrets works with.
 type Secrets[O any] struct {
-	Config tfsdk.Config // the one place where write-only values are
+	Config tfsdk.Config // only this has write-only values
 	Plan   tfsdk.Plan
 	State  tfsdk.State // null while it is created
 	// Current is the object as the cluster has it, nil while it is created; To is the one
@@ -145,7 +154,7 @@ type Secrets[O any] struct {
 type Planning[M any] struct {
 	Remote      *remote.Remote
 	Plan, State *M     // State is nil for what is to be created
-	Wrote       uint64 // what the last write said, for a Kind with Wrote
+	Wrote       uint64 // what Kind.Wrote returned for the last write
 	Request     resource.ModifyPlanRequest
 	Response    *resource.ModifyPlanResponse
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/types"
 	"github.com/hashicorp/terraform-plugin-go/tftypes"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
 )
 
@@ -32,7 +33,7 @@ func (r *Resource[M, O, P]) ValidateConfig(ctx context.Context, req resource.Val
 		resp.Diagnostics.Append(r.kind.Check(ctx, &m)...)
 	}
 	err := r.kind.Validate(o)
-	for _, f := range remote.Fields(err) {
+	for _, f := range api.FieldsOf(err) {
 		p, ok := remote.Locate(ctx, r.kind.Schema, f.Field)
 		if ok && r.undecided(req.Config, p) {
 			continue
@@ -46,8 +47,8 @@ func (r *Resource[M, O, P]) ValidateConfig(ctx context.Context, req resource.Val
 	}
 }
 
-// undecided reports whether the attribute that a path begins with, or one that its rules
-// look at, is not known yet, or a part of it.
+// undecided reports whether a part of an attribute is not known yet, or of another attribute that
+// its rules look at. The path begins with the attribute.
 func (r *Resource[M, O, P]) undecided(config tfsdk.Config, p path.Path) bool {
 	name, ok := p.Steps()[0].(path.PathStepAttributeName)
 	var all map[string]tftypes.Value
@@ -83,11 +84,11 @@ func (r *Resource[M, O, P]) ModifyPlan(ctx context.Context, req resource.ModifyP
 	r.kind.Plan(ctx, p)
 }
 
-// ImportState implements resource.ResourceWithImportState: by the name of the object, or
-// by its identity.
+// ImportState implements resource.ResourceWithImportState. It takes the object's name or its
+// identity.
 func (r *Resource[M, O, P]) ImportState(ctx context.Context, req resource.ImportStateRequest, resp *resource.ImportStateResponse) {
 	key, ok := r.importKey(ctx, req, &resp.Diagnostics)
-	if !ok || !r.claims(ctx, key, &resp.Diagnostics) {
+	if !ok || !r.mayImport(ctx, key, &resp.Diagnostics) {
 		return
 	}
 	for i, part := range key {
@@ -99,9 +100,9 @@ func (r *Resource[M, O, P]) ImportState(ctx context.Context, req resource.Import
 	}
 }
 
-// claims reports whether an object may be taken over, as far as that is known. Read tells of
-// one that there is not.
-func (r *Resource[M, O, P]) claims(ctx context.Context, k Key, diags *diag.Diagnostics) bool {
+// mayImport reports whether an object may be imported, as far as that is known. If there is no such
+// object Read reports that.
+func (r *Resource[M, O, P]) mayImport(ctx context.Context, k Key, diags *diag.Diagnostics) bool {
 	if r.kind.Claim == nil || !r.remote.Known() {
 		return true
 	}
@@ -132,7 +133,7 @@ func (r *Resource[M, O, P]) importKey(ctx context.Context, req resource.ImportSt
 	return key, !diags.HasError()
 }
 
-// NoMove refuses a moved block from another type of resource, and says why and what to do.
+// NoMove is for a moved block from a type of resource that can't be moved here. Its error says why.
 func NoMove(from, why string) resource.StateMover {
 	return resource.StateMover{StateMover: func(_ context.Context, req resource.MoveStateRequest, resp *resource.MoveStateResponse) {
 		if req.SourceTypeName == from && strings.HasSuffix(req.SourceProviderAddress, "/ten") {

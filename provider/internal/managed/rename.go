@@ -11,8 +11,8 @@ import (
 	"github.com/tenement-fleet/tenement/api/client"
 )
 
-// former returns the name that an object has had until now, nil if that stays.
-func (r *Resource[M, O, P]) former(ctx context.Context, state tfsdk.State, want *O, diags *diag.Diagnostics) Key {
+// formerKey returns the object's name in the state; nil if the plan keeps it.
+func (r *Resource[M, O, P]) formerKey(ctx context.Context, state tfsdk.State, want *O, diags *diag.Diagnostics) Key {
 	if r.kind.Rename == nil {
 		return nil
 	}
@@ -25,13 +25,13 @@ func (r *Resource[M, O, P]) former(ctx context.Context, state tfsdk.State, want 
 	return r.kind.KeyOf(was)
 }
 
-// put replaces an object, which may have had another name until now, unless somebody else has
-// changed it since the plan was made.
+// put replaces an object, unless somebody else has changed it since the plan was made. From is the
+// object's name if it gets another one.
 func (r *Resource[M, O, P]) put(ctx context.Context, c *client.Client, from Key, want *O, known *uint64) (*O, error) {
 	if from == nil {
 		got, err := r.kind.Put(ctx, c, want, known)
 		if IsCode(err, api.CodeStaleRevision) {
-			return r.again(ctx, c, want, *known)
+			return r.doneAnyway(ctx, c, want, *known)
 		}
 		return got, err
 	}
@@ -40,7 +40,7 @@ func (r *Resource[M, O, P]) put(ctx context.Context, c *client.Client, from Key,
 		return got, err
 	}
 	if old, err := r.kind.Get(ctx, c, from); err == nil && known != nil && r.kind.Revision(old) != *known {
-		return nil, r.changed(old)
+		return nil, r.errChanged(old)
 	}
-	return nil, r.taken(want)
+	return nil, r.errTaken(want)
 }

@@ -74,7 +74,7 @@ func NoTimeouts() timeouts.Value {
 	return timeouts.Value{Object: basetypes.NewObjectNull(t.AttrTypes)}
 }
 
-// NameAttribute is a required text of which another value means another object.
+// NameAttribute is a required text. Another value means another object.
 func NameAttribute(about string) schema.StringAttribute {
 	return schema.StringAttribute{
 		Required: true, MarkdownDescription: about,
@@ -151,8 +151,8 @@ func TextList[T ~string](was types.List, all []T) types.List {
 	return types.ListValueMust(types.StringType, elements)
 }
 
-// TextMap returns a map of texts, and what was null beside them; an empty one is null unless
-// it was written as {}.
+// TextMap returns a map of texts, and keeps the elements of was that are null. An empty map is null
+// unless it was written as {}.
 func TextMap(was types.Map, all map[string]string) types.Map {
 	elements := was.Elements()
 	written := !was.IsNull() && !was.IsUnknown() && len(elements) == 0
@@ -166,7 +166,8 @@ func TextMap(was types.Map, all map[string]string) types.Map {
 	return types.MapValueMust(types.StringType, elements)
 }
 
-// Map returns what is known of a map of texts, nil for null. An element that is null is none.
+// Map returns the elements of a map of texts that are known, nil for null. It leaves out elements
+// that are null.
 func Map(v types.Map) map[string]string {
 	if v.IsNull() || v.IsUnknown() {
 		return nil

@@ -2,6 +2,7 @@ package managed
 
 import (
 	"context"
+	"strconv"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 	"github.com/hashicorp/terraform-plugin-framework/path"
@@ -12,8 +13,9 @@ import (
 	"github.com/tenement-fleet/tenement/api/client"
 )
 
-// unready is an attribute, and the key in the private state that says that an apply has waited
-// in vain. The state of what was changed would be as wanted, and the next apply green.
+// unready is the name of an attribute, and of the key in the private state that says that an
+// apply has waited in vain. Without it the object would be as wanted, and the next apply would
+// succeed although the object is not ready.
 const unready = "unready"
 
 // Waiter is a model with the attribute unready.
@@ -27,20 +29,16 @@ func UnreadyAttribute() schema.Attribute {
 	}
 }
 
-// noteWait remembers whether an apply has waited in vain.
+// noteWait stores whether an apply has waited in vain.
 func (r *Resource[M, O, P]) noteWait(ctx context.Context, vain bool, to Private, diags *diag.Diagnostics) {
-	if r.kind.Unready == nil {
-		return
+	if r.kind.Unready != nil {
+		diags.Append(to.SetKey(ctx, unready, strconv.AppendBool(nil, vain))...)
 	}
-	text := "false"
-	if vain {
-		text = "true"
-	}
-	diags.Append(to.SetKey(ctx, unready, []byte(text))...)
 }
 
-// recheck tells whether what an apply has waited for in vain is there by now.
-func (r *Resource[M, O, P]) recheck(ctx context.Context, c *client.Client, m *M, o *O, private Private, diags *diag.Diagnostics) {
+// checkReady sets the attribute unready if an apply has waited in vain and the object is still not
+// ready. See also [Options.Strict].
+func (r *Resource[M, O, P]) checkReady(ctx context.Context, c *client.Client, m *M, o *O, private Private, diags *diag.Diagnostics) {
 	w, ok := any(m).(Waiter)
 	if !ok || r.kind.Unready == nil {
 		return
@@ -48,7 +46,7 @@ func (r *Resource[M, O, P]) recheck(ctx context.Context, c *client.Client, m *M,
 	*w.Unready() = types.StringNull()
 	vain, problems := private.GetKey(ctx, unready)
 	diags.Append(problems...)
-	if string(vain) != "true" || P(m).Options().WaitFor == WaitNone {
+	if string(vain) != "true" && !P(m).Options().Strict || P(m).Options().WaitFor == WaitNone {
 		return
 	}
 	why, err := r.kind.Unready(ctx, c, o, P(m).Options().WaitFor)
@@ -63,7 +61,7 @@ func (r *Resource[M, O, P]) recheck(ctx context.Context, c *client.Client, m *M,
 	*w.Unready() = types.StringValue(why)
 }
 
-// planReady plans that the object is ready: if it is not, that is a change.
+// planReady plans that the object is ready. If it is not, the plan shows a change.
 func (r *Resource[M, O, P]) planReady(ctx context.Context, resp *resource.ModifyPlanResponse) {
 	if r.kind.Unready != nil {
 		resp.Diagnostics.Append(resp.Plan.SetAttribute(ctx, path.Root(unready), types.StringNull())...)

@@ -25,7 +25,7 @@ func RoundTrip[M, O any, P managed.Model[M, O]](t *testing.T, s schema.Schema, b
 	t.Helper()
 	for f := range reflect.TypeFor[O]().Fields() {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		_, has := s.Attributes[name]
+		_, has := s.Attributes[strings.TrimSuffix(name, "_rules")] // rollout_rules is rollout
 		if written := !slices.Contains(notWritten, f.Name); written && !has {
 			t.Errorf("%s has no attribute %q for the field %s", reflect.TypeFor[M](), name, f.Name)
 		}

@@ -3,9 +3,12 @@ package placement
 
 import (
 	"context"
+	"slices"
+	"strings"
 
 	"github.com/hashicorp/terraform-plugin-framework/attr"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
+	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/planmodifier"
 	"github.com/hashicorp/terraform-plugin-framework/resource/schema/stringdefault"
@@ -107,7 +110,21 @@ func Expand(ctx context.Context, v types.Object) (*api.PlacementRules, diag.Diag
 	return p, diags
 }
 
-// canonical is a constraint as the API spells it; one that can't be read stays as it is.
+// Blame returns the attribute of the rule for which a node can't take an instance, if the reason is
+// one of these.
+func Blame(p *api.PlacementRules, reason string) (path.Path, bool) {
+	if strings.HasPrefix(reason, "anti-affinity") {
+		return path.Root("placement").AtName("anti_affinity"), true
+	}
+	if p != nil {
+		if i := slices.Index(p.Constraints, api.Constraint(reason)); i >= 0 {
+			return path.Root("placement").AtName("constraints").AtListIndex(i), true
+		}
+	}
+	return path.Empty(), false
+}
+
+// canonical returns a constraint in the API's spelling. It keeps a constraint that it can't read.
 func canonical(s string) api.Constraint {
 	if k, err := api.ParseConstraint(s); err == nil {
 		return k
@@ -175,4 +192,14 @@ func (sameMeaning) PlanModifyObject(ctx context.Context, req planmodifier.Object
 	if was.Equal(is) {
 		resp.PlanValue = req.StateValue
 	}
+}
+
+// BlameLimit returns the attribute of the limit that causes a reason, if a limit does.
+func BlameLimit(reason string) (string, bool) {
+	if limit, ok := strings.CutPrefix(reason, "can't enforce "); ok {
+		return limit, true
+	}
+	name, _, _ := strings.Cut(reason, " ")
+	limit, ok := map[string]string{"memory": "memory_limit", "cpu": "cpu_shares", "storage": "storage_quota"}[name]
+	return limit, ok
 }

@@ -13,24 +13,24 @@ import (
 )
 
 const (
-	// gather is how long a route keeps a host that it is to give up, once nothing else is
-	// made or changed: the same apply may be about to give it to another one.
-	gather = 500 * time.Millisecond
-	// inVain is how long a route waits for a host that another one has, once nothing else is
-	// under way.
-	inVain = 3 * time.Second
-	look   = 50 * time.Millisecond
+	// gatherWait is how long a route keeps a host that it is to give up, once the apply has no
+	// other create or update under way: the apply may be about to give the host to another route.
+	gatherWait = 500 * time.Millisecond
+	// hostWait is how long a route waits for a host that another route has, once the apply has
+	// nothing else under way.
+	hostWait  = 3 * time.Second
+	pollEvery = 50 * time.Millisecond
 )
 
-// exchange is where the changes of routes that one apply makes meet, so that hosts change
-// hands in one write. By themselves two routes that swap theirs would both be refused, and
-// between the end of a route and the beginning of the one that takes its host requests would be.
+// exchange collects the changes of routes in an apply, so that one write moves hosts between
+// routes. One by one, two routes that swap hosts would both be refused, and a host would have no
+// route between the end of the old route and the start of the new one.
 type exchange struct {
 	mu      sync.Mutex
 	waiting []*turn
-	joined  bool      // since somebody looked
-	looking bool      // somebody does
-	looked  time.Time // when that ended
+	joined  bool      // a change has come since the last look
+	looking bool      // a look is under way
+	looked  time.Time // the end of the last look
 }
 
 // turn is the change of one route.
@@ -38,21 +38,21 @@ type turn struct {
 	name    string
 	put     *api.Route // nil: it is to be removed
 	ifMatch *uint64
-	from    *api.RouteDelete // the name that the route had until now, if that is another one
+	from    *api.RouteDelete // the route under its old name; nil if it keeps its name
 	leaves  bool             // it gives up a host and path
 
-	done chan struct{} // closed once it was made together with others, or that failed
+	done chan struct{} // closed when the write with the others has ended
 	out  *api.Route
 	err  error
 }
 
-// PutRoute is [client.Client.PutRoute] for a change that Terraform has made: what another
-// route has passes over from it, if the same apply changes or removes that one.
+// PutRoute is [client.Client.PutRoute] for a change in an apply. It takes over a host from another
+// route if the same apply changes or removes that route.
 func PutRoute(ctx context.Context, c *client.Client, r *api.Route, ifMatch *uint64) (*api.Route, error) {
 	return (&turn{name: r.Name, put: r, ifMatch: ifMatch, done: make(chan struct{})}).make(ctx, c)
 }
 
-// RenameRoute is [PutRoute] for a route that has another name until then.
+// RenameRoute is [PutRoute] for a route that gets another name.
 func RenameRoute(ctx context.Context, c *client.Client, from string, r *api.Route, ifMatch *uint64) (*api.Route, error) {
 	old := &api.RouteDelete{Name: from, IfMatch: ifMatch}
 	return (&turn{name: r.Name, put: r, ifMatch: new(uint64), from: old, done: make(chan struct{})}).make(ctx, c)
@@ -64,9 +64,9 @@ func (t *turn) make(ctx context.Context, c *client.Client) (*api.Route, error) {
 	if change == nil {
 		return t.alone(ctx, c)
 	}
-	if old := t.was(); old != "" {
+	if old := t.oldName(); old != "" {
 		have, err := c.StoredRoute(ctx, old)
-		if err != nil && api.CodeOf(err) != api.CodeNotFound { // of which the put will tell
+		if err != nil && api.CodeOf(err) != api.CodeNotFound { // the put reports a missing route
 			return nil, err
 		}
 		t.leaves = err == nil && slices.ContainsFunc(addresses(&have.Route), func(a address) bool { return !slices.Contains(addresses(t.put), a) })
@@ -76,10 +76,10 @@ func (t *turn) make(ctx context.Context, c *client.Client) (*api.Route, error) {
 			return out, err
 		}
 	}
-	return change.remote.exchange.take(ctx, c, change, t)
+	return change.remote.exchange.makeTogether(ctx, c, change, t)
 }
 
-// DeleteRoute is [client.Client.DeleteRoute] for a change that Terraform has made; see [PutRoute].
+// DeleteRoute is [client.Client.DeleteRoute] for a change in an apply; see [PutRoute].
 func DeleteRoute(ctx context.Context, c *client.Client, name string, ifMatch *uint64) error {
 	t := &turn{name: name, ifMatch: ifMatch, leaves: true, done: make(chan struct{})}
 	change := changing(ctx)
@@ -87,11 +87,11 @@ func DeleteRoute(ctx context.Context, c *client.Client, name string, ifMatch *ui
 		_, err := t.alone(ctx, c)
 		return err
 	}
-	_, err := change.remote.exchange.take(ctx, c, change, t)
+	_, err := change.remote.exchange.makeTogether(ctx, c, change, t)
 	return err
 }
 
-// address is a host and a path of it.
+// address is a host and a path on it.
 type address struct{ host, path string }
 
 func addresses(r *api.Route) (all []address) {
@@ -105,8 +105,8 @@ func addresses(r *api.Route) (all []address) {
 
 func (t *turn) creates() bool { return t.put != nil && t.ifMatch != nil && *t.ifMatch == 0 }
 
-// was returns the name of the route that is changed or removed, "" for one that is made.
-func (t *turn) was() string {
+// oldName returns the name of the route that is changed or removed; "" for a new route.
+func (t *turn) oldName() string {
 	switch {
 	case t.from != nil:
 		return t.from.Name
@@ -130,7 +130,7 @@ func (t *turn) alone(ctx context.Context, c *client.Client) (*api.Route, error) 
 		return c.PutRoute(ctx, t.put, t.ifMatch)
 	}
 	out, err := c.ChangeRoutes(ctx, request([]*turn{t}))
-	if api.CodeOf(err) == api.CodeNotAllowed { // an older server knows no other way
+	if api.CodeOf(err) == api.CodeNotAllowed { // an older server can't change several routes in one step
 		if err := c.DeleteRoute(ctx, t.from.Name, t.from.IfMatch); err != nil {
 			return nil, err
 		}
@@ -142,22 +142,22 @@ func (t *turn) alone(ctx context.Context, c *client.Client) (*api.Route, error) 
 	return out[0], nil
 }
 
-// take makes a change together with all that wait, as soon as they leave no host to nobody; or,
-// once nothing is being created or changed any more, as far as they can be made. What needs a
-// host of a route that is not among them is refused in the end.
-func (x *exchange) take(ctx context.Context, c *client.Client, change *change, t *turn) (*api.Route, error) {
-	defer change.rest()()
+// makeTogether makes a change in one write with all others that wait, as soon as every host still
+// has a route afterwards. Once the apply creates and updates nothing else it makes those that are
+// possible. A change that needs a host of a route that is not among them is refused in the end.
+func (x *exchange) makeTogether(ctx context.Context, c *client.Client, change *change, t *turn) (*api.Route, error) {
+	defer change.pause()()
 	x.join(t)
 	defer x.leave(t)
 	until := patience(ctx)
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
 		late := time.Now().After(until)
-		if err := x.look(ctx, c, func() bool { return late || change.quiet(putsOnly, gather) }); err != nil {
+		if err := x.makePossible(ctx, c, func() bool { return late || change.quiet(putsOnly, gatherWait) }); err != nil {
 			return nil, err
 		}
-		if (late || change.quiet(anyChange, inVain)) && x.leave(t) {
+		if (late || change.quiet(anyChange, hostWait)) && x.leave(t) {
 			out, err := t.alone(ctx, c)
 			if t.blocked(err) {
 				err = fmt.Errorf("%w. Nothing else in this apply gives it up at the same time. If another route is to, neither may depend on the other, "+
@@ -175,7 +175,7 @@ func (x *exchange) take(ctx context.Context, c *client.Client, change *change, t
 	}
 }
 
-// patience returns when a change is made in any case, well before its time-out.
+// patience returns when a change stops waiting for others, well before its time-out.
 func patience(ctx context.Context) time.Time {
 	now := time.Now()
 	if deadline, ok := ctx.Deadline(); ok {
@@ -190,7 +190,7 @@ func (x *exchange) join(t *turn) {
 	x.waiting, x.joined = append(x.waiting, t), true
 }
 
-// leave reports whether a change still waited.
+// leave removes a change from those that wait, and reports whether it was one.
 func (x *exchange) leave(t *turn) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -199,15 +199,15 @@ func (x *exchange) leave(t *turn) bool {
 	return len(x.waiting) < before
 }
 
-// look makes the changes that can be made. Quiet tells whether any other may still come.
-func (x *exchange) look(ctx context.Context, c *client.Client, quiet func() bool) error {
+// makePossible makes the changes that are possible. Quiet reports whether no other may come.
+func (x *exchange) makePossible(ctx context.Context, c *client.Client, quiet func() bool) error {
 	turns := x.begin(quiet)
 	if turns == nil {
 		return nil
 	}
 	defer x.end()
 	var routes []*api.RouteStatus
-	if slices.ContainsFunc(turns, func(t *turn) bool { return t.put != nil }) { // a removal needs nothing of others
+	if slices.ContainsFunc(turns, func(t *turn) bool { return t.put != nil }) { // removals need no host
 		var err error
 		if routes, err = c.Routes(ctx); err != nil {
 			return err
@@ -215,16 +215,16 @@ func (x *exchange) look(ctx context.Context, c *client.Client, quiet func() bool
 	}
 	turns = possible(turns, routes)
 	if len(turns) > 0 && (quiet() || keepAll(turns, routes)) && x.claim(turns) {
-		together(ctx, c, turns)
+		writeAll(ctx, c, turns)
 	}
 	return nil
 }
 
-// begin returns the changes that wait, nil if there is nothing new to see.
+// begin returns the changes that wait; nil if there is nothing new since the last look.
 func (x *exchange) begin(quiet func() bool) []*turn {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.looking || !x.joined && (time.Since(x.looked) < gather || !quiet()) {
+	if x.looking || !x.joined && (time.Since(x.looked) < gatherWait || !quiet()) {
 		return nil
 	}
 	x.looking, x.joined = true, false
@@ -237,7 +237,8 @@ func (x *exchange) end() {
 	x.looking, x.looked = false, time.Now()
 }
 
-// claim has changes wait no longer, unless another one has come, or one of them has gone.
+// claim removes changes from those that wait. It fails if another change has come, or if one of
+// them waits no longer.
 func (x *exchange) claim(turns []*turn) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -249,12 +250,12 @@ func (x *exchange) claim(turns []*turn) bool {
 	return true
 }
 
-// possible returns the changes that need nothing but what others of them give up.
+// possible returns the changes that need only hosts that are free, or that others of them give up.
 func possible(turns []*turn, routes []*api.RouteStatus) []*turn {
 	for {
 		next := slices.DeleteFunc(slices.Clone(turns), func(t *turn) bool {
 			return slices.ContainsFunc(routes, func(r *api.RouteStatus) bool {
-				return t.needs(&r.Route) && !slices.ContainsFunc(turns, func(o *turn) bool { return o != t && o.was() == r.Name && !t.meets(o) })
+				return t.needs(&r.Route) && !slices.ContainsFunc(turns, func(o *turn) bool { return o != t && o.oldName() == r.Name && !t.conflicts(o) })
 			})
 		})
 		if len(next) == len(turns) {
@@ -264,7 +265,7 @@ func possible(turns []*turn, routes []*api.RouteStatus) []*turn {
 	}
 }
 
-// keepAll reports whether every host and path that the routes have is some route's afterwards.
+// keepAll reports whether every host and path that has a route now has one afterwards.
 func keepAll(turns []*turn, routes []*api.RouteStatus) bool {
 	var after []address
 	for _, t := range turns {
@@ -273,7 +274,7 @@ func keepAll(turns []*turn, routes []*api.RouteStatus) bool {
 		}
 	}
 	for _, t := range turns {
-		i := slices.IndexFunc(routes, func(r *api.RouteStatus) bool { return r.Name == t.was() })
+		i := slices.IndexFunc(routes, func(r *api.RouteStatus) bool { return r.Name == t.oldName() })
 		if i < 0 && t.leaves || i >= 0 && slices.ContainsFunc(addresses(&routes[i].Route), func(a address) bool { return !slices.Contains(after, a) }) {
 			return false
 		}
@@ -281,27 +282,29 @@ func keepAll(turns []*turn, routes []*api.RouteStatus) bool {
 	return true
 }
 
-// needs reports whether a route that there is must change, or go, before this change can be made.
+// needs reports whether an existing route must change or go before this change is possible.
 func (t *turn) needs(r *api.Route) bool {
 	if t.put == nil {
 		return false
 	}
-	return r.Name == t.name && t.creates() || r.Name != t.was() && share(t.put, r)
+	return r.Name == t.name && t.creates() || r.Name != t.oldName() && share(t.put, r)
 }
 
-// meets reports whether two changes want the same.
-func (t *turn) meets(o *turn) bool { return o.put != nil && (o.name == t.name || share(t.put, o.put)) }
+// conflicts reports whether two changes want the same name or host.
+func (t *turn) conflicts(o *turn) bool {
+	return o.put != nil && (o.name == t.name || share(t.put, o.put))
+}
 
 func share(a, b *api.Route) bool {
 	have := addresses(b)
 	return slices.ContainsFunc(addresses(a), func(x address) bool { return slices.Contains(have, x) })
 }
 
-// errAlone leaves a change to who waits for it.
+// errAlone says that a group has one change, which its own goroutine makes.
 var errAlone = errors.New("there is no other")
 
-// together makes changes in one write.
-func together(ctx context.Context, c *client.Client, group []*turn) {
+// writeAll makes changes in one write.
+func writeAll(ctx context.Context, c *client.Client, group []*turn) {
 	if len(group) == 1 {
 		group[0].err = errAlone
 		close(group[0].done)
@@ -343,8 +346,8 @@ func request(group []*turn) (req api.RoutesRequest) {
 	return req
 }
 
-// result returns what a change that was made together with others has come to. If they were
-// refused each is tried alone: only so it is told what is wrong with which.
+// result returns the result of a change that was made with others. If they were refused it tries
+// the change alone, so that the error is about this change.
 func (t *turn) result(ctx context.Context, c *client.Client) (*api.Route, error) {
 	if t.err == nil {
 		return t.out, nil

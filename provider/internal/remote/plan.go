@@ -21,62 +21,56 @@ const dryRunTimeout = 30 * time.Second
 // planned is what is known of the plan under way.
 type planned struct {
 	mu       sync.Mutex
-	services map[string]*api.Service // what it puts; nil while that is not known as a whole
+	services map[string]*api.Service // that the plan puts; nil if not all of a service is known
 	queues   map[string]*queue       // by service
-	routes   map[string]*api.Route   // what it makes of those that there are; nil: it removes them
+	routes   map[string]*api.Route   // existing routes as the plan changes them; nil: removed
 	gone     bool                    // no server answered: don't ask again
 }
 
-// queue holds the instances that wait for the dry run of their service that is under way:
-// all of them are the next one.
+// queue holds the instances that wait while a dry run of their service is under way. The next dry
+// run is for all of them.
 type queue struct {
 	busy    bool
 	waiting []*ask
 }
 
 type ask struct {
-	instance *api.Instance
-	done     chan struct{}
-	decision *api.Decision
-	err      error
+	instance  *api.Instance
+	done      chan struct{}
+	decisions []api.Decision
+	err       error
 }
 
-// WillPut remembers a service for the dry runs of the same plan; with a nil service it
-// will be there, but what it says is not known yet.
+// WillPut stores a service for the dry runs of the same plan. The service is nil if not all of it
+// is known yet.
 func (r *Remote) WillPut(name string, s *api.Service) {
 	r.plans.mu.Lock()
 	defer r.plans.mu.Unlock()
-	if r.plans.services == nil {
-		r.plans.services = map[string]*api.Service{}
-	}
 	r.plans.services[name] = s
 }
 
-// WillRoute remembers what a plan makes of a route that there is; nil if it removes it, or if
+// WillRoute stores how the plan changes an existing route: nil if it removes the route, or if
 // that is not known yet.
 func (r *Remote) WillRoute(name string, to *api.Route) {
 	r.plans.mu.Lock()
 	defer r.plans.mu.Unlock()
-	if r.plans.routes == nil {
-		r.plans.routes = map[string]*api.Route{}
-	}
 	r.plans.routes[name] = to
 }
 
-// planTogether is how long a plan of a route waits for that of another one: Terraform makes
+// planTogether is how long the plan of a route waits for the plan of another one. Terraform makes
 // them at the same time.
 const planTogether = time.Second
 
-// InWay reports whether another route has a host and path that is wanted, and keeps it as far
-// as the plan says. Terraform plans each change once more before it makes it: then that is for
-// [PutRoute] to find out.
+// InWay reports whether the existing route have has a host and path that want needs, and keeps it
+// by the plan. It returns false in an apply, where Terraform plans each change again: there
+// [PutRoute] finds out.
 func (r *Remote) InWay(ctx context.Context, want, have *api.Route) bool {
 	if want.Name == have.Name || !share(want, have) {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, planTogether)
 	defer cancel()
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
 	for {
 		r.plans.mu.Lock()
@@ -96,8 +90,7 @@ func (r *Remote) InWay(ctx context.Context, want, have *api.Route) bool {
 	}
 }
 
-// supposed returns the service that the plan puts, if any, and whether there is a dry run
-// to be made at all.
+// supposed returns the service that the plan puts, if any, and whether a dry run is possible.
 func (r *Remote) supposed(service string) (*api.Service, bool) {
 	if !r.Known() {
 		return nil, false
@@ -108,17 +101,14 @@ func (r *Remote) supposed(service string) (*api.Service, bool) {
 	return s, !r.plans.gone && (s != nil || !planned)
 }
 
-// PlanInstance asks the server where an instance would go; nil if that can't be said yet.
-// Dry runs for instances of one service are made together.
-func (r *Remote) PlanInstance(ctx context.Context, i *api.Instance) (*api.Decision, error) {
+// PlanInstance asks the server where an instance would go; the answer is empty if that can't be
+// said yet. Dry runs for instances of one service are made together.
+func (r *Remote) PlanInstance(ctx context.Context, i *api.Instance) ([]api.Decision, error) {
 	if _, ok := r.supposed(i.Service); !ok {
 		return nil, nil
 	}
 	a := &ask{instance: i, done: make(chan struct{})}
 	r.plans.mu.Lock()
-	if r.plans.queues == nil {
-		r.plans.queues = map[string]*queue{}
-	}
 	q := r.plans.queues[i.Service]
 	if q == nil {
 		q = &queue{}
@@ -129,7 +119,7 @@ func (r *Remote) PlanInstance(ctx context.Context, i *api.Instance) (*api.Decisi
 		r.plans.mu.Unlock()
 		select {
 		case <-a.done:
-			return a.decision, a.err
+			return a.decisions, a.err
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -144,10 +134,11 @@ func (r *Remote) PlanInstance(ctx context.Context, i *api.Instance) (*api.Decisi
 	}
 	q.busy = false
 	r.plans.mu.Unlock()
-	return a.decision, a.err
+	return a.decisions, a.err
 }
 
-// planBatch answers the asks. What is wrong with one must not be told of the others.
+// planBatch makes one dry run for a batch. If it is refused it makes one for each instance, so
+// that an error reaches only the instance that causes it.
 func (r *Remote) planBatch(ctx context.Context, service string, batch []*ask) {
 	req := api.PlanRequest{}
 	for _, a := range batch {
@@ -161,25 +152,32 @@ func (r *Remote) planBatch(ctx context.Context, service string, batch []*ask) {
 		return
 	}
 	for _, a := range batch {
-		a.err = err
-		if res != nil {
-			a.decision = decisionOn(res, a.instance.Ref())
-		}
+		a.decisions, a.err = decisionsOn(res, func(ref api.Ref) bool { return ref == a.instance.Ref() }), err
 		close(a.done)
 	}
 }
 
-func decisionOn(res *api.PlanResult, ref api.Ref) *api.Decision {
-	for n := range res.Changes {
-		if res.Changes[n].Ref == ref {
-			return &res.Changes[n]
+// decisionsOn returns what a dry run says of some instances; nothing if there was none.
+func decisionsOn(res *api.PlanResult, wanted func(api.Ref) bool) (out []api.Decision) {
+	if res == nil {
+		return nil
+	}
+	for _, d := range res.Changes {
+		if wanted(d.Ref) {
+			out = append(out, d)
 		}
 	}
-	return nil
+	return out
 }
 
-// DryRun asks the server where the objects of a request would go, with the service as the
-// plan under way puts it. The result is nil if that can't be said yet.
+// Decisions asks the server where instances would go if a request were made; see [Remote.DryRun].
+func (r *Remote) Decisions(ctx context.Context, service string, req api.PlanRequest, wanted func(api.Ref) bool) ([]api.Decision, error) {
+	res, err := r.DryRun(ctx, service, req)
+	return decisionsOn(res, wanted), err
+}
+
+// DryRun asks the server where the objects of a request would go, with the service as the plan puts
+// it. The result is nil if that can't be said yet.
 func (r *Remote) DryRun(ctx context.Context, service string, req api.PlanRequest) (*api.PlanResult, error) {
 	s, ok := r.supposed(service)
 	if !ok {
@@ -198,16 +196,17 @@ type Subject struct {
 	Name    string // "instance web:blue"
 	Service string
 	In      Schema
-	// Blame tells which attribute has to do with a reason for which a node can't take it.
+	// Blame returns the attribute that causes the reason for which a node can't take the object.
 	Blame func(reason string) path.Path
-	// Firm makes what would not work an error; otherwise it is a warning.
+	// Firm makes it an error that no node can take the object; otherwise it is a warning.
 	Firm bool
 }
 
-// Judge tells what a dry run has found out.
-func (r *Remote) Judge(ctx context.Context, diags *diag.Diagnostics, s Subject, decisions []api.Decision, err error) {
+// ReportDecisions adds what a dry run has found to the diagnostics: instances that no node can
+// take, or its error.
+func (r *Remote) ReportDecisions(ctx context.Context, diags *diag.Diagnostics, s Subject, decisions []api.Decision, err error) {
 	if err != nil {
-		r.judgeError(ctx, diags, s, err)
+		r.reportPlanError(ctx, diags, s, err)
 		return
 	}
 	nowhere := 0
@@ -222,7 +221,7 @@ func (r *Remote) Judge(ctx context.Context, diags *diag.Diagnostics, s Subject, 
 	if first == nil {
 		return
 	}
-	detail := Nowhere(first)
+	detail := WhyNowhere(first)
 	if len(decisions) > 1 {
 		detail = fmt.Sprintf("%d of its %d instances could not start. %s", nowhere, len(decisions), detail)
 	}
@@ -231,7 +230,7 @@ func (r *Remote) Judge(ctx context.Context, diags *diag.Diagnostics, s Subject, 
 		at = s.Blame(e.Reason)
 	}
 	summary := "No node can take " + s.Name
-	if first.Waits { // also what is about to be replaced would go on with them
+	if first.Waits { // an instance that replaces another one goes on with its data
 		summary = "A server that is gone has the data of " + s.Name
 	}
 	if s.Firm {
@@ -241,23 +240,23 @@ func (r *Remote) Judge(ctx context.Context, diags *diag.Diagnostics, s Subject, 
 	}
 }
 
-// Nowhere says why no node takes an instance.
-func Nowhere(d *api.Decision) string {
+// WhyNowhere says why no node takes an instance.
+func WhyNowhere(d *api.Decision) string {
 	parts := make([]string, 0, len(d.Excluded))
 	for _, e := range d.Excluded {
 		unit := "nodes"
 		if e.Nodes == 1 {
 			unit = "node"
 		}
-		parts = append(parts, fmt.Sprintf("%d %s by %s", e.Nodes, unit, e.Reason))
+		parts = append(parts, fmt.Sprintf("%s (%d %s)", e.Reason, e.Nodes, unit))
 	}
 	if len(parts) == 0 {
 		return Sentence(fmt.Sprintf("%s: %s", d.Ref, d.Reason))
 	}
-	return fmt.Sprintf("%s: %s. Ruled out are %s.", d.Ref, d.Reason, strings.Join(parts, ", "))
+	return fmt.Sprintf("%s: %s. Reasons: %s.", d.Ref, d.Reason, strings.Join(parts, ", "))
 }
 
-func (r *Remote) judgeError(ctx context.Context, diags *diag.Diagnostics, s Subject, err error) {
+func (r *Remote) reportPlanError(ctx context.Context, diags *diag.Diagnostics, s Subject, err error) {
 	var un *client.UnreachableError
 	switch code := api.CodeOf(err); {
 	case errors.As(err, &un) || errors.Is(err, context.DeadlineExceeded) || code == api.CodeUnavailable:

@@ -26,7 +26,7 @@ func TestJudgeWaiting(t *testing.T) {
 	} {
 		var diags diag.Diagnostics
 		s := Subject{Name: "instance web:blue", Firm: c.firm, Blame: func(string) path.Path { return path.Root("service") }}
-		(&Remote{}).Judge(t.Context(), &diags, s, []api.Decision{c.d}, nil)
+		(&Remote{}).ReportDecisions(t.Context(), &diags, s, []api.Decision{c.d}, nil)
 		if diags.ErrorsCount() != c.errors || diags.WarningsCount() != c.warnings {
 			t.Errorf("%+v, firm: %t: %v", c.d, c.firm, diags)
 		}

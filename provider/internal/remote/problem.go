@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/hashicorp/terraform-plugin-framework/attr"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
@@ -21,14 +20,14 @@ type Schema interface {
 	TypeAtPath(ctx context.Context, p path.Path) (attr.Type, diag.Diagnostics)
 }
 
-// Report adds an error to the diagnostics: one for each field that is at fault, on its
-// attribute, or one for the whole, with what to do about it. Summary reads like
-// "Cannot create service web". The schema may be nil.
+// Report adds an error to the diagnostics. An error about fields becomes one for each, on its
+// attribute. Other errors get advice. Summary reads like "Cannot create service web". The schema
+// may be nil.
 func Report(ctx context.Context, diags *diag.Diagnostics, in Schema, summary string, err error) {
 	if err == nil {
 		return
 	}
-	fields := Fields(err)
+	fields := api.FieldsOf(err)
 	for _, f := range fields {
 		detail := fmt.Sprintf("Got %q, want %s.", f.Got, f.Want)
 		if p, ok := Locate(ctx, in, f.Field); ok {
@@ -42,48 +41,16 @@ func Report(ctx context.Context, diags *diag.Diagnostics, in Schema, summary str
 	}
 }
 
-// Report is the function of that name, but for what to do about an error that many resources meet
-// at once, such as a token that is not valid: that is told with the first of them.
+// Report is the function of that name, but gives advice only once: an error such as a token that is
+// not valid meets many resources at the same time.
 func (r *Remote) Report(ctx context.Context, diags *diag.Diagnostics, in Schema, summary string, err error) {
-	if cure := advice(err); r == nil || cure == "" || len(Fields(err)) > 0 || !r.told.before(cure) {
-		Report(ctx, diags, in, summary, err)
-		return
+	if cure := advice(err); r != nil && cure != "" && len(api.FieldsOf(err)) == 0 {
+		if _, given := r.advised.LoadOrStore(cure, true); given {
+			diags.AddError(summary, Sentence(err.Error())+" What to do is told with another of these errors.")
+			return
+		}
 	}
-	diags.AddError(summary, Sentence(err.Error())+" What to do is told with another of these errors.")
-}
-
-// texts are those that were told.
-type texts struct {
-	mu  sync.Mutex
-	all map[string]bool
-}
-
-// before reports whether a text was told before, and remembers that it is.
-func (t *texts) before(s string) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.all[s] {
-		return true
-	}
-	if t.all == nil {
-		t.all = map[string]bool{}
-	}
-	t.all[s] = true
-	return false
-}
-
-// Fields returns the fields that an error is about; none for most errors.
-func Fields(err error) []api.FieldError {
-	if e, ok := errors.AsType[*api.Error](err); ok {
-		return e.Fields
-	}
-	if e, ok := errors.AsType[api.FieldErrors](err); ok {
-		return e
-	}
-	if e, ok := errors.AsType[*api.FieldError](err); ok {
-		return []api.FieldError{*e}
-	}
-	return nil
+	Report(ctx, diags, in, summary, err)
 }
 
 // Locate turns the name of a field of the API, such as placement.constraints or env.PORT,
@@ -98,6 +65,9 @@ func Locate(ctx context.Context, in Schema, field string) (path.Path, bool) {
 		return path.Empty(), false
 	}
 	for nested {
+		if key, name, ok := strings.Cut(rest, "."); ok && resolves(ctx, in, at.AtMapKey(key).AtName(name)) {
+			return at.AtMapKey(key).AtName(name), true // a map of objects
+		}
 		if key := at.AtMapKey(rest); resolves(ctx, in, key) && !resolves(ctx, in, at.AtName(rest)) {
 			return key, true // the rest is a key, dots and all
 		}
@@ -115,7 +85,7 @@ func resolves(ctx context.Context, in Schema, p path.Path) bool {
 	return !diags.HasError()
 }
 
-// advice says what to do about an error that isn't one of the input.
+// advice says what to do about an error that is not about the input.
 func advice(err error) string {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return "\n\nNobody here trusts the server's certificate. If it is the cluster's own, print its authority by `ten cluster ca` on a server, " +
@@ -150,8 +120,7 @@ func advice(err error) string {
 	return ""
 }
 
-// Sentence makes a sentence of an error's text. A name that it begins with keeps its
-// spelling.
+// Sentence makes a sentence of an error's text. It keeps the spelling of a name at its beginning.
 func Sentence(s string) string {
 	if s == "" {
 		return s

@@ -1,13 +1,15 @@
-// Package remote is the provider's side of the connection to a cluster: what Configure
-// hands to every resource, data source and the rest, the server's dry run, and how errors
-// of the API are told to the user of Terraform.
+// Package remote connects the provider to a cluster. Configure hands a [Remote] to every resource
+// and data source. The package also asks the server for dry runs, and turns errors of the API
+// into diagnostics.
 package remote
 
 import (
 	"fmt"
+	"sync"
 
 	"github.com/hashicorp/terraform-plugin-framework/diag"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
 )
 
@@ -17,18 +19,23 @@ type Remote struct {
 	plans    planned
 	work     work
 	exchange exchange
-	told     texts
+	offers   sync.Map // of chan Offer, by object
+	advised  sync.Map // advice that was given
 }
 
-// New returns a Remote. Without a client the provider's configuration is not known yet,
-// as happens while a plan is made.
-func New(c *client.Client) *Remote { return &Remote{client: c} }
+// New returns a Remote. The client is nil while the provider's configuration is not known yet, as
+// happens in a plan.
+func New(c *client.Client) *Remote {
+	return &Remote{client: c, plans: planned{
+		services: map[string]*api.Service{}, queues: map[string]*queue{}, routes: map[string]*api.Route{},
+	}}
+}
 
-// Known reports whether there is a cluster to talk to. As long as there is none, resources
-// plan without it and leave the state as it is.
+// Known reports whether the cluster is known. Without it resources plan by themselves and keep the
+// state as it is.
 func (r *Remote) Known() bool { return r != nil && r.client != nil }
 
-// Client returns the client, or nil once it has added an error that says why there is none.
+// Client returns the client. If there is none it adds an error that says why, and returns nil.
 func (r *Remote) Client(diags *diag.Diagnostics) *client.Client {
 	if r.Known() {
 		return r.client
@@ -39,8 +46,8 @@ func (r *Remote) Client(diags *diag.Diagnostics) *client.Client {
 	return nil
 }
 
-// From returns what the provider's Configure handed out; nil before that, since Terraform
-// validates without it.
+// From returns the Remote that the provider's Configure handed out. It returns nil before that:
+// Terraform validates without a configured provider.
 func From(data any, diags *diag.Diagnostics) *Remote {
 	if data == nil {
 		return nil

@@ -6,18 +6,16 @@ import (
 	"time"
 )
 
-// work counts the changes that the apply under way makes through this provider. Terraform
-// begins each as soon as what it depends on is done: one that waits for another of the same
-// apply waits in vain once nothing else is under way.
+// work counts the changes of this provider that the apply has under way. Terraform begins each
+// change as soon as those that it depends on are done. So a change that waits for another one of
+// the same apply waits in vain once nothing else is under way.
 type work struct {
 	mu    sync.Mutex
-	count [2]int       // under way; of all changes, and of those that remove nothing
-	since [2]time.Time // when that was last another number
-
-	offers map[string]chan Offer
+	count [2]int       // changes under way: all, and those that remove nothing
+	since [2]time.Time // when these counts last changed
 }
 
-// What is counted.
+// The indexes of the counts.
 const (
 	anyChange = iota
 	putsOnly
@@ -43,15 +41,15 @@ func (w *work) quiet(of int, long time.Duration) bool {
 	return w.count[of] == 0 && time.Since(w.since[of]) >= long
 }
 
-// begun reports whether there was a change at all, so that this is an apply, no plan.
+// begun reports whether there was any change: then this is an apply, not a plan.
 func (w *work) begun() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return !w.since[anyChange].IsZero()
 }
 
-// Plan is told that a change is planned, until done is called. In an apply each is once more,
-// just before it is made: so it is under way already.
+// Plan counts the planning of a change until done is called. In an apply Terraform plans each
+// change again just before it makes it, so the change is under way by then.
 func (r *Remote) Plan() (done func()) {
 	if r == nil || !r.work.begun() {
 		return func() {}
@@ -62,14 +60,14 @@ func (r *Remote) Plan() (done func()) {
 
 type changeKey struct{}
 
-// change is one that Terraform has the provider make.
+// change is a change that Terraform makes through the provider.
 type change struct {
 	remote *Remote
 	puts   bool
 }
 
-// Begin counts a change until done is called; puts says that it removes nothing. The context
-// is for all that belongs to it.
+// Begin counts a change until done is called. Puts says that it removes nothing. The context is for
+// everything that belongs to the change.
 func (r *Remote) Begin(ctx context.Context, puts bool) (_ context.Context, done func()) {
 	if r == nil {
 		return ctx, func() {}
@@ -84,42 +82,36 @@ func changing(ctx context.Context) *change {
 	return c
 }
 
-// rest leaves a change out of the count while it waits for others, until resume is called.
-func (c *change) rest() (resume func()) {
+// pause leaves a change out of the count while it waits for others, until resume is called.
+func (c *change) pause() (resume func()) {
 	c.remote.work.add(-1, c.puts)
 	return func() { c.remote.work.add(1, c.puts) }
 }
 
-// quiet reports whether for so long no change was under way but those that rest: none at all
-// (anyChange), or none but removals (putsOnly).
+// quiet reports whether no change has been under way for so long, paused ones aside. With
+// putsOnly it ignores removals.
 func (c *change) quiet(of int, long time.Duration) bool { return c.remote.work.quiet(of, long) }
 
-// InVain returns a function that tells whether the change to which a context belongs waits in
-// vain for others of the same apply: nothing else has been under way for so long. It rests
-// until resume is called.
+// InVain is for a change that waits for others of the same apply; the context is the change's. Vain
+// reports whether it waits in vain, as nothing else has been under way for so long. The change is
+// paused until resume is called.
 func InVain(ctx context.Context, long time.Duration) (vain func() bool, resume func()) {
 	c := changing(ctx)
 	if c == nil {
 		return func() bool { return false }, func() {}
 	}
-	return func() bool { return c.quiet(anyChange, long) }, c.rest()
+	return func() bool { return c.quiet(anyChange, long) }, c.pause()
 }
 
-// Offer is an object that one resource leaves to another of the same name: it was renamed.
+// Offer is an object that one resource leaves to another of the same name: the resource was
+// renamed.
 type Offer struct {
 	Revision *uint64
-	Taken    chan error // whether the other one has it now
+	Taken    chan error // the other resource's result
 }
 
-// Offers is where the resources meet that leave an object and that want its name.
+// Offers returns the channel on which a resource offers an object to one that wants its name.
 func (r *Remote) Offers(object string) chan Offer {
-	r.work.mu.Lock()
-	defer r.work.mu.Unlock()
-	if r.work.offers == nil {
-		r.work.offers = map[string]chan Offer{}
-	}
-	if r.work.offers[object] == nil {
-		r.work.offers[object] = make(chan Offer)
-	}
-	return r.work.offers[object]
+	meeting, _ := r.offers.LoadOrStore(object, make(chan Offer))
+	return meeting.(chan Offer)
 }

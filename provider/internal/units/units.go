@@ -1,6 +1,6 @@
-// Package units has the attribute types whose text has several spellings: "5m" and "300s"
-// are one duration, "1GiB" and "1024MiB" one size. A plan shows no change, and the state
-// keeps the spelling of the configuration, for as long as the meaning is the same.
+// Package units has the attribute types whose text has several spellings: "5m" and "300s" are the
+// same duration, "1GiB" and "1024MiB" the same size. While the meaning is the same a plan shows
+// no change, and the state keeps the spelling of the configuration.
 package units
 
 import (
@@ -21,7 +21,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// Kind is a notation: what it is called, and its canonical form.
+// Kind is a notation: its name and its canonical form.
 type Kind struct {
 	name      string
 	canonical func(string) (string, error)

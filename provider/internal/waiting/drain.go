@@ -12,9 +12,8 @@ import (
 	"github.com/tenement-fleet/tenement/provider/internal/remote"
 )
 
-// Drained returns once no instance is left on a node that is draining, named by id or
-// name. What no other node takes is an error as soon as nothing else is left. Say is told
-// how far it is.
+// Drained returns once no instance is left on a node that is draining. Node is its id or name. It
+// is an error if only instances are left that no other node takes. Say gets the progress.
 func Drained(ctx context.Context, c *client.Client, node string, say func(string)) error {
 	n, err := c.Member(ctx, node)
 	if err != nil {
@@ -64,8 +63,8 @@ func leftText(node string, left []*api.Instance) string {
 	return fmt.Sprintf("%d left on node %s, next %s", len(left), node, left[0].Ref())
 }
 
-// Stuck returns what stays on a node that is drained, since no other takes it; of those
-// that are left only, unless that is nil.
+// Stuck returns the instances that stay on a drained node because no other node takes them.
+// Unless left is nil it returns only those that are in left.
 func Stuck(res *api.PlanResult, node string, left []*api.Instance) []api.Decision {
 	var out []api.Decision
 	if res == nil {
@@ -89,7 +88,7 @@ func StuckText(node string, stuck []api.Decision) string {
 			lines = append(lines, fmt.Sprintf("And %d more.", len(stuck)-few))
 			break
 		}
-		lines = append(lines, remote.Nowhere(&stuck[i]))
+		lines = append(lines, remote.WhyNowhere(&stuck[i]))
 	}
 	return strings.Join(lines, "\n")
 }

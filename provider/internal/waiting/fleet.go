@@ -8,7 +8,7 @@ import (
 	"github.com/tenement-fleet/tenement/api/client"
 )
 
-// Fleet returns once all members of a fleet are what is wanted of them.
+// Fleet returns once all members of a fleet are as waitFor says.
 func Fleet(ctx context.Context, c *client.Client, f *api.Fleet, waitFor string) error {
 	w := members{fleet: f, waitFor: waitFor}
 	err := c.Follow(ctx, func(ref api.Ref) bool { return ref.Service == f.Service },
@@ -38,7 +38,7 @@ func Fleet(ctx context.Context, c *client.Client, f *api.Fleet, waitFor string) 
 	return api.Errorf(api.CodeTimeout, "the time-out ended with %d of %d instances ready%s", len(w.ready), f.Replicas, text)
 }
 
-// members is what is known of those of a fleet.
+// members are those of a fleet, as far as they are known.
 type members struct {
 	fleet   *api.Fleet
 	waitFor string
@@ -58,7 +58,7 @@ func (w *members) all(all []*api.Instance) (bool, error) {
 }
 
 func (w *members) one(i *api.Instance) error {
-	if i.Fleet != w.fleet.Name {
+	if i.Fleet != w.fleet.Name || i.IsSpare() {
 		return nil
 	}
 	ok, err := Reached(i, w.waitFor)

@@ -16,7 +16,7 @@ import (
 // grace bounds finding out why a wait took too long.
 const grace = 5 * time.Second
 
-// Instance returns once an instance is what is wanted of it.
+// Instance returns once an instance is as waitFor says.
 func Instance(ctx context.Context, c *client.Client, i *api.Instance, waitFor string) error {
 	last, ref := i, i.Ref()
 	judge := func(i *api.Instance) (bool, error) {
@@ -46,22 +46,26 @@ func Instance(ctx context.Context, c *client.Client, i *api.Instance, waitFor st
 	return err
 }
 
-// InstanceUnready says why an instance is not what is wanted of it; "" if it is.
+// InstanceUnready says why an instance is not as waitFor says; "" if it is.
 func InstanceUnready(ctx context.Context, c *client.Client, i *api.Instance, waitFor string) (string, error) {
-	if ok, err := Reached(i, waitFor); ok || err != nil {
-		return sentence(err), nil
+	switch ok, err := Reached(i, waitFor); {
+	case err != nil:
+		return err.Error(), nil
+	case ok:
+		return "", nil
+	default:
+		return describe(ctx, c, i), nil
 	}
-	return describe(ctx, c, i), nil
 }
 
-// FleetUnready says why a member of a fleet is not what is wanted of it; "" if all are.
+// FleetUnready says why a member of a fleet is not as waitFor says; "" if all are.
 func FleetUnready(ctx context.Context, c *client.Client, f *api.Fleet, waitFor string) (string, error) {
 	all, err := c.Instances(ctx, client.InstanceQuery{Service: f.Service})
 	if err != nil {
 		return "", err
 	}
 	for _, i := range all {
-		if i.Fleet == f.Name {
+		if i.Fleet == f.Name && !i.IsSpare() {
 			if why, _ := InstanceUnready(ctx, c, i, waitFor); why != "" {
 				return why, nil
 			}
@@ -70,16 +74,9 @@ func FleetUnready(ctx context.Context, c *client.Client, f *api.Fleet, waitFor s
 	return "", nil
 }
 
-func sentence(err error) string {
-	if err == nil {
-		return ""
-	}
-	return err.Error()
-}
-
 func gone(ref api.Ref) error { return api.Errorf(api.CodeConflict, "%s was removed meanwhile", ref) }
 
-// Reached reports whether an instance is what is wanted of it. One that won't be is an error.
+// Reached reports whether an instance is as waitFor says. It is an error if the instance won't be.
 func Reached(i *api.Instance, waitFor string) (bool, error) {
 	if i.Node == "" {
 		return false, nil
@@ -89,14 +86,16 @@ func Reached(i *api.Instance, waitFor string) (bool, error) {
 		return true, nil
 	}
 	if i.Desired == api.DesiredStopped && i.Previous == nil && (o == nil || o.Generation != i.Generation) {
-		return true, nil // its node never started it, and has nothing to tell
+		return true, nil // its node has never started it, and reports nothing
 	}
 	if o == nil || o.Generation != i.Generation || o.Desired != "" && o.Desired != i.Desired {
-		return false, nil // nothing is known of it as it should be now
+		return false, nil // the last report is older than what is desired now
 	}
 	switch {
 	case i.Desired == api.DesiredStopped:
 		return !o.State.Live(), nil
+	case o.State != api.StateAsleep && !i.SettingsObserved():
+		return false, nil // the report is about its former settings
 	case o.State == api.StateFailed:
 		return false, api.Errorf(api.CodeFailed, "%s has failed: %s. `ten logs %s` has what it said", i.Ref(), o.Reason, i.Ref())
 	case o.State == api.StateAsleep:
@@ -106,7 +105,7 @@ func Reached(i *api.Instance, waitFor string) (bool, error) {
 	}
 }
 
-// describe says how an instance does, and why it has no node.
+// describe returns the state of an instance, or why it has no node.
 func describe(ctx context.Context, c *client.Client, i *api.Instance) string {
 	if i.Node == "" {
 		return "no node has " + i.Ref().String() + why(ctx, c, i.Ref())
@@ -128,7 +127,7 @@ func why(ctx context.Context, c *client.Client, ref api.Ref) string {
 	}
 	for n := range res.Changes {
 		if d := &res.Changes[n]; d.Ref == ref && d.Node == "" {
-			return " (" + remote.Nowhere(d) + ")"
+			return " (" + remote.WhyNowhere(d) + ")"
 		}
 	}
 	return ""

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/launch/nofile"
 )
@@ -235,8 +236,8 @@ func (s suite) leftovers(t *testing.T) {
 // awaitZombie waits until a process has ended, reaped or not.
 func awaitZombie(ctx context.Context, t *testing.T, pid int) {
 	t.Helper()
-	fd, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) { // EINVAL: the id of its group only, to older kernels
+	fd, err := proc.Open(pid)
+	if errors.Is(err, os.ErrProcessDone) {
 		return
 	}
 	if err != nil {

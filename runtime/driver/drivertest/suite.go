@@ -59,6 +59,7 @@ func Run(t *testing.T, cfg Config) {
 		{"start errors", s.startErrors, true},
 		{"group ends with its leader", s.groupEnds, true},
 		{"kill takes the group", s.groupKilled, true},
+		{"freeze", s.freeze, true},
 		{"recover after ten was killed", s.recoverAfterKill, true},
 		{"terminate a recovered program", s.terminateRecovered, true},
 		{"what is left of a group", s.leftovers, true},

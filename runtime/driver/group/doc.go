@@ -2,7 +2,7 @@
 // group of its own: it starts them through package launch, watches them, signals and
 // ends whole groups, and finds them again after ten itself was restarted.
 //
-// It is what the drivers process and namespace have in common. A process is known by a
-// pidfd, and across restarts of ten by boot id, pid and start time; a bare pid, which
-// may have been given to another process since, is never signalled.
+// The drivers process, namespace and sandbox have it in common. A pidfd names a process, and
+// across restarts of ten boot id, pid and start time do. A bare pid is never signalled: another
+// process may have it by now.
 package group

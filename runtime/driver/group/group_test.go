@@ -8,10 +8,10 @@ import (
 	"os"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/drivertest"
 )
@@ -38,31 +38,6 @@ func TestConformanceOnAnOldKernel(t *testing.T) {
 	}})
 }
 
-func TestParseStat(t *testing.T) {
-	// Fields 3 to 52 of proc(5).
-	fields := strings.Fields("S 1 41 40" + strings.Repeat(" 0", 15) + " 777" + strings.Repeat(" 1", 29) + " 9")
-	line := "42 (a) b) " + strings.Join(fields, " ") + "\n"
-	if len(fields) != 50 || fields[22-3] != "777" {
-		t.Fatal(line)
-	}
-	got, err := parseStat([]byte(line))
-	if want := (stat{'S', 41, 40, 777, 9}); err != nil || got != want {
-		t.Errorf("parseStat = %+v, %v, want %+v", got, err, want)
-	}
-	for _, bad := range []string{"", "42 (a", "42 (a) S", "42 (a) S" + strings.Repeat(" x", 50)} {
-		if got, err := parseStat([]byte(bad)); err == nil {
-			t.Errorf("parseStat(%q) = %+v", bad, got)
-		}
-	}
-}
-
-func TestOwnStat(t *testing.T) {
-	got, err := readStat(os.Getpid())
-	if err != nil || got.group != syscall.Getpgrp() || got.start == 0 || got.ended() {
-		t.Errorf("readStat = %+v, %v", got, err)
-	}
-}
-
 func TestFindStart(t *testing.T) {
 	environ := []byte("A=1\x00TENEMENT_START=s1\x00B=\n\x00TENEMENT_STARTS=s2\x00XTENEMENT_START=s3\x00TENEMENT_START=s4")
 	for start, want := range map[string]bool{"s1": true, "s": false, "s2": false, "s3": false, "s4": true, "": false} {
@@ -70,14 +45,6 @@ func TestFindStart(t *testing.T) {
 			t.Errorf("findStart(%q) = %t", start, got)
 		}
 	}
-}
-
-func FuzzParseStat(f *testing.F) {
-	if b, err := os.ReadFile("/proc/self/stat"); err == nil {
-		f.Add(b)
-	}
-	f.Add([]byte("1 () Z 1 1 1"))
-	f.Fuzz(func(_ *testing.T, b []byte) { _, _ = parseStat(b) })
 }
 
 func FuzzFindStart(f *testing.F) {
@@ -97,13 +64,9 @@ func TestReusedPID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	boot, err := readBootID()
-	if err != nil {
-		t.Fatal(err)
-	}
 	// This very process: it would not survive a signal.
 	for _, pid := range []int{os.Getpid(), os.Getppid(), 1, 0, -1, 1 << 30} {
-		h := driver.Handle{Driver: api.IsolationProcess, PID: pid, StartTime: 1 << 50, BootID: boot, Start: "s"}
+		h := driver.Handle{Driver: api.IsolationProcess, PID: pid, StartTime: 1 << 50, BootID: proc.BootID(), Start: "s"}
 		if _, err := d.Recover(t.Context(), h); !errors.Is(err, driver.ErrGone) {
 			t.Errorf("Recover of pid %s = %v", strconv.Itoa(pid), err)
 		}

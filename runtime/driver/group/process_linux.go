@@ -178,7 +178,7 @@ func signalMembers(h driver.Handle, sig unix.Signal) error {
 		// Looked at again under the pidfd: it may have been another process before.
 		leader, lerr := readStat(h.PID)
 		s, err := readStat(pid)
-		if err == nil && s.group == h.PID && (lerr == nil && leader.start == h.StartTime || hasStart(pid, h.Start)) {
+		if err == nil && s.Group == h.PID && (lerr == nil && leader.Start == h.StartTime || hasStart(pid, h.Start)) {
 			switch err := unix.PidfdSendSignal(pidfd, sig, nil, 0); {
 			case err == nil && errors.Is(result, unix.ESRCH):
 				result = nil
@@ -191,9 +191,9 @@ func signalMembers(h driver.Handle, sig unix.Signal) error {
 	return result
 }
 
-// awaitEmpty returns once no member of the group is left, or with false when the process
-// is released before. There is no bound: whatever can't be killed, because it hangs in a
-// system call, still holds its files, and nobody may start a second copy beside it.
+// awaitEmpty returns true once no member of the group is left, and false when the process is
+// released before. There is no bound: a process that hangs in a system call can't be killed and
+// still holds its files, so nobody may start a second copy beside it.
 func (p *process) awaitEmpty() bool {
 	wait := 50 * time.Microsecond
 	for {

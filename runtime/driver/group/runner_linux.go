@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -13,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/launch"
 )
@@ -39,9 +41,9 @@ type Runner struct {
 
 // NewRunner returns a Runner.
 func NewRunner(cfg Config) (*Runner, error) {
-	id, err := readBootID()
-	if err != nil {
-		return nil, err
+	id := proc.BootID()
+	if id == "" {
+		return nil, errors.New("read boot id: the kernel does not tell")
 	}
 	return &Runner{cfg: cfg, bootID: id}, nil
 }
@@ -54,6 +56,9 @@ func (r *Runner) Start(ctx context.Context, spec driver.Spec) (driver.Process, e
 	p, err := r.start(ctx, spec)
 	if err != nil {
 		return nil, fmt.Errorf("start %s: %w", spec.Ref, err)
+	}
+	if spec.Attached {
+		return tether(p)
 	}
 	return p, nil
 }
@@ -69,6 +74,7 @@ func (r *Runner) start(ctx context.Context, spec driver.Spec) (*process, error) 
 		Path: spec.Path, Args: spec.Args, Dir: spec.Dir,
 		Env:    append(slices.Clip(spec.Env), driver.EnvStart+"="+spec.Start),
 		Stdout: spec.Stdout, Stderr: spec.Stderr, Cgroup: spec.Cgroup,
+		Stdin: spec.Stdin, Attached: spec.Attached, Terminal: spec.Terminal,
 	}
 	if r.cfg.Prepare != nil {
 		if err := r.cfg.Prepare(spec, &cfg); err != nil {
@@ -87,7 +93,7 @@ func (r *Runner) start(ctx context.Context, spec driver.Spec) (*process, error) 
 	}
 	return watched(&process{
 		handle: driver.Handle{
-			Driver: r.cfg.Name, PID: child.PID, StartTime: s.start, BootID: r.bootID, Start: spec.Start,
+			Driver: r.cfg.Name, PID: child.PID, StartTime: s.Start, BootID: r.bootID, Start: spec.Start,
 		},
 		child: true, cfg: &r.cfg,
 	}, child.PIDFD)
@@ -112,25 +118,25 @@ func (r *Runner) Recover(ctx context.Context, h driver.Handle) (driver.Process, 
 		return nil, driver.ErrGone
 	}
 	// First the pidfd, then the look at what it names: from then on nothing can be reused.
-	pidfd, err := unix.PidfdOpen(h.PID, 0)
-	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) { // EINVAL: the id of a thread now
+	pidfd, err := proc.Open(h.PID)
+	if errors.Is(err, os.ErrProcessDone) {
 		sweep(h)
 		return nil, driver.ErrGone
 	}
 	if err != nil {
-		return nil, fmt.Errorf("recover process %d: open pidfd: %w", h.PID, err)
+		return nil, fmt.Errorf("recover process %d: %w", h.PID, err)
 	}
 	p := &process{handle: h, child: isChild(pidfd), cfg: &r.cfg}
 	switch s, err := readStat(h.PID); {
-	// A first thread that has ended says nothing of the others: the pidfd knows.
-	case err != nil || s.ended() && ended(pidfd):
-		if err == nil && s.start == h.StartTime && p.child {
+	// The first thread may have ended before the others: the pidfd knows.
+	case err != nil || s.Ended() && ended(pidfd):
+		if err == nil && s.Start == h.StartTime && p.child {
 			_, _ = syscall.Wait4(h.PID, nil, syscall.WNOHANG, nil) // ended after a Release
 		}
 		_ = unix.Close(pidfd)
 		sweep(h)
 		return nil, driver.ErrGone
-	case s.start != h.StartTime:
+	case s.Start != h.StartTime:
 		// Another process has that pid now, so nobody was left in the group of that name.
 		_ = unix.Close(pidfd)
 		return nil, driver.ErrGone
@@ -170,12 +176,12 @@ func (r *Runner) FindStart(ctx context.Context, start string) (driver.Handle, er
 		s, err := readStat(pid)
 		switch {
 		case err != nil:
-		case s.group != pid:
-			orphan = s.group
-		case s.session != pid && (found.PID == 0 || s.start < found.StartTime):
+		case s.Group != pid:
+			orphan = s.Group
+		case s.Session != pid && (found.PID == 0 || s.Start < found.StartTime):
 			// The leader of a group can't have made itself a session, as a daemon that it
 			// left behind has; and it is older than any group made by its own children.
-			found.PID, found.StartTime = pid, s.start
+			found.PID, found.StartTime = pid, s.Start
 		}
 	}
 	if found.PID == 0 {

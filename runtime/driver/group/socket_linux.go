@@ -15,9 +15,9 @@ import (
 
 var _ driver.SocketOwner = (*process)(nil)
 
-// OwnsSocket implements driver.SocketOwner: it looks for the socket in the process and
-// its descendants, and then, because some may have lost their parents, in whoever else is
-// in the group or carries the start in his environment.
+// OwnsSocket implements driver.SocketOwner. It looks for the socket in the process and its
+// descendants. Some of those may have lost their parents: so it looks at the other processes, too,
+// that are in the group or carry the start in their environment.
 func (p *process) OwnsSocket(inode uint64) (owned bool, holder int) {
 	s := search{link: "socket:[" + strconv.FormatUint(inode, 10) + "]", seen: make(map[int]bool), left: mostLinks}
 	if s.tree(p.handle.PID) {
@@ -40,15 +40,15 @@ func (p *process) OwnsSocket(inode uint64) (owned bool, holder int) {
 			holder = pid
 		}
 	}
-	// One that hides what it has, if only because it is about to end, is given the benefit of
-	// the doubt only where nobody else is seen to have the socket.
+	// A process may hide what it has, if only because it is about to end. It gets the benefit of the
+	// doubt where nobody else is seen to have the socket.
 	return s.hidden && holder == 0, holder
 }
 
 // belongs reports whether a process that descends from nobody here is one of ours.
 func (p *process) belongs(pid int) bool {
 	st, err := readStat(pid)
-	return err == nil && st.group == p.handle.PID || hasStart(pid, p.handle.Start)
+	return err == nil && st.Group == p.handle.PID || hasStart(pid, p.handle.Start)
 }
 
 // search looks for one socket among processes.
@@ -60,8 +60,8 @@ type search struct {
 	left   int             // how many more are looked at
 }
 
-// mostLinks is some tenths of a second of work. Who has more descriptors open before he
-// accepts the first connection means to keep ten busy, and counts as one that hides them.
+// mostLinks descriptors take some tenths of a second. A program that has more open before it accepts
+// the first connection means to keep ten busy, and counts as one that hides them.
 const mostLinks = 1 << 18
 
 // tree looks at a process and all of its descendants.
@@ -83,14 +83,14 @@ func (s *search) tree(root int) (found bool) {
 	return false
 }
 
-// heldBy reports whether a process has the socket open; hidden that it may, but does not
-// show. One that has ended has nothing, which is not for everybody to see either.
+// heldBy reports whether a process has the socket open. hidden says that it does not show its
+// descriptors. A process that has ended does not show them either, but has none.
 func (s *search) heldBy(pid int) (held, hidden bool) {
 	dir := "/proc/" + strconv.Itoa(pid) + "/fd"
 	f, err := patiently(func() (*os.File, error) { return os.Open(dir) })
 	if err != nil {
 		st, gone := readStat(pid)
-		return false, errors.Is(err, fs.ErrPermission) && gone == nil && !st.ended()
+		return false, errors.Is(err, fs.ErrPermission) && gone == nil && !st.Ended()
 	}
 	defer f.Close() //nolint:errcheck // only read from
 	for {

@@ -13,8 +13,8 @@ import (
 	"syscall"
 )
 
-// Executable returns what Start would say of a program that the kernel refuses to execute,
-// for those who have it executed by somebody else.
+// Executable returns the error that Start would return for a program that the kernel refuses to
+// execute. It is for a driver that has another program execute it.
 func Executable(path string) error {
 	if errno := refusal(path); errno != 0 {
 		return &StepError{What: "execute " + path, Err: explainExec(path, errno)}
@@ -22,7 +22,7 @@ func Executable(path string) error {
 	return nil
 }
 
-// refusal is how execve would fail, as far as the file tells; 0 when it doesn't.
+// refusal returns the errno of execve, as far as the file tells; 0 when execve would succeed.
 func refusal(path string) syscall.Errno {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -42,7 +42,7 @@ func refusal(path string) syscall.Errno {
 	if head := string(magic[:n]); head != elf.ELFMAG && !strings.HasPrefix(head, "#!") {
 		return syscall.ENOEXEC
 	}
-	if interpreter := interpreterOf(path); interpreter != "" {
+	if interpreter := InterpreterOf(path); interpreter != "" {
 		if _, err := os.Stat(interpreter); errors.Is(err, os.ErrNotExist) {
 			return syscall.ENOENT
 		}
@@ -50,8 +50,8 @@ func refusal(path string) syscall.Errno {
 	return 0
 }
 
-// explainExec says why a program could not be executed where its errno leaves that open:
-// "no such file or directory" may mean the program's interpreter.
+// explainExec says why a program could not be executed where the errno leaves that open: "no such
+// file or directory" may mean the program's interpreter.
 func explainExec(path string, errno syscall.Errno) error {
 	info, err := os.Stat(path)
 	if err != nil {
@@ -67,7 +67,10 @@ func explainExec(path string, errno syscall.Errno) error {
 	case errno == syscall.ENOEXEC:
 		return fmt.Errorf("%w: neither a program for this machine nor a script with a #! line", errno)
 	}
-	interpreter := interpreterOf(path)
+	interpreter := InterpreterOf(path)
+	if strings.HasSuffix(interpreter, "\r") {
+		return fmt.Errorf("%w: the script has Windows line endings: convert it with dos2unix", errno)
+	}
 	if interpreter == "" {
 		return errno
 	}
@@ -77,9 +80,9 @@ func explainExec(path string, errno syscall.Errno) error {
 	return errno
 }
 
-// interpreterOf returns the program that the kernel runs a file with: what its #! line
+// InterpreterOf returns the program that the kernel runs a file with: what its #! line
 // or, in a dynamically linked ELF file, its program header names. "" for none.
-func interpreterOf(path string) string {
+func InterpreterOf(path string) string {
 	f, err := os.Open(path) //nolint:gosec // the program that the caller wants to run
 	if err != nil {
 		return ""
@@ -87,7 +90,7 @@ func interpreterOf(path string) string {
 	defer f.Close() //nolint:errcheck // only read from
 	line, err := bufio.NewReader(io.LimitReader(f, 256)).ReadString('\n')
 	if rest, ok := strings.CutPrefix(line, "#!"); ok {
-		if words := strings.Fields(rest); len(words) > 0 {
+		if words := strings.FieldsFunc(rest, func(r rune) bool { return r == ' ' || r == '\t' || r == '\n' }); len(words) > 0 {
 			return words[0]
 		}
 		return ""

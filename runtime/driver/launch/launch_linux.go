@@ -28,8 +28,11 @@ type Config struct {
 	Args []string // without the program's name
 	Env  []string
 	Dir  string
-	// Stdout and Stderr default to /dev/null, which Stdin always is.
-	Stdout, Stderr *os.File
+	// The standard streams default to /dev/null.
+	Stdin, Stdout, Stderr *os.File
+	// Attached gives the child a session, and has it killed when the calling thread ends. Terminal makes
+	// Stdin that session's terminal.
+	Attached, Terminal bool
 	// Namespaces are the CLONE_NEW… flags of the child.
 	Namespaces uintptr
 	// Cgroup is the directory of the cgroup that the child is born in; nil is the parent's.
@@ -73,12 +76,12 @@ func Start(cfg Config) (Child, error) {
 		return Child{}, fmt.Errorf("open null device: %w", err)
 	}
 	defer null.Close() //nolint:errcheck // nothing was written
-	p := plan{steps: slices.Concat([]Step{ownGroup(), defaultSignals(), closeAll()}, cfg.Setup, []Step{enter(cfg.Dir)})}
+	p := plan{steps: slices.Concat(cfg.lead(), []Step{defaultSignals(), closeAll()}, cfg.Setup, []Step{enter(cfg.Dir)})}
 	if cfg.Init != nil {
 		s, e := cfg.Init.spawn(cfg.InitArgs, cfg.InitEnv)
 		p.steps, p.init = append(p.steps, s), e
 	}
-	for i, f := range []*os.File{null, cfg.Stdout, cfg.Stderr} {
+	for i, f := range []*os.File{cfg.Stdin, cfg.Stdout, cfg.Stderr} {
 		if f == nil {
 			f = null
 		}

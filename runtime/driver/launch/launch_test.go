@@ -296,7 +296,7 @@ func FuzzInterpreter(f *testing.F) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := interpreterOf(path); len(got) > 4096 {
+		if got := InterpreterOf(path); len(got) > 4096 {
 			t.Errorf("interpreter = %q", got)
 		}
 	})

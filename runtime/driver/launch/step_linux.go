@@ -200,8 +200,8 @@ func enter(dir string) Step {
 	return s
 }
 
-// closeAll marks every descriptor close-on-exec, whoever forgot it. Those that stream
-// puts in place afterwards are not.
+// closeAll marks every descriptor close-on-exec, in case somebody forgot it. The descriptors that stream
+// puts in place afterwards have no such mark.
 func closeAll() Step {
 	return Syscall("mark descriptors close-on-exec", unix.SYS_CLOSE_RANGE, 0, uintptr(^uint32(0)), unix.CLOSE_RANGE_CLOEXEC)
 }

@@ -1,3 +1,3 @@
-// Package rootfs plans what a program sees as its root directory: the system, to read, and
-// what is its own. Drivers mount it before they start the program.
+// Package rootfs plans the root directory of a program: the system, which the program can only
+// read, and the program's own directories. Drivers mount it before they start the program.
 package rootfs

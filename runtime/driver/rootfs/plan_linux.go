@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -18,10 +20,10 @@ import (
 )
 
 // systemPaths are what programs are made of.
-var systemPaths = []string{"/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr", "/nix/store", "/gnu/store"}
+var systemPaths = []string{"/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr", "/nix/store", "/gnu/store", "/var/lib/gems"}
 
 // systemFiles are patterns of what libraries read in /etc: names, addresses, certificates,
-// fonts. What else is there may be the node's secret.
+// fonts. Other files there may be the node's secrets.
 var systemFiles = []string{
 	"alternatives", "ca-certificates*", "crypto-policies", "fonts", "gai.conf", "host.conf", "hostname", "hosts", "java*",
 	"ld.so.*", "locale*", "magic*", "mime.types", "nodejs", "nsswitch.conf", "os-release", "perl", "php*", "pki", "protocols",
@@ -54,8 +56,8 @@ func system() (*Tree, error) {
 		if err != nil {
 			continue // not on this node
 		}
-		if info.Mode().Type() != fs.ModeSymlink {
-			if err := t.show(p, p, false); err != nil {
+		if info.Mode().Type() != fs.ModeSymlink || filepath.Dir(p) != "/" {
+			if err := t.show(p, p, false); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				return nil, err
 			}
 			continue
@@ -91,12 +93,13 @@ func image(dir string) (*Tree, error) {
 	if err := t.open(); err != nil {
 		return nil, fmt.Errorf("open root directory: %w", err)
 	}
-	t.kind, t.options = memory, "mode=755,size=1m"
+	t.kind, t.options, t.mirror = memory, "mode=755,size=1m", ""
 	return t, nil
 }
 
-// Plan returns what the program of spec sees, and nothing of what it must not. With devices
-// it sees those that do no harm; otherwise it runs on a kernel that has its own.
+// Plan returns the root directory of the program of spec, without anything that the program must not
+// see. With devices it has those that do no harm; without, the program runs on a kernel that has its
+// own.
 func Plan(spec driver.Spec, devices bool) (*Tree, error) {
 	t, err := system()
 	if spec.Root != "" {
@@ -118,46 +121,77 @@ func Plan(spec driver.Spec, devices bool) (*Tree, error) {
 			return nil, err
 		}
 	}
-	if err := t.hide(spec.Hidden); err != nil {
+	hidden := findSecrets(spec.Hidden)
+	if err := t.hide(hidden); err != nil {
 		return nil, err
 	}
+	if err := t.addApp(spec); err != nil {
+		return nil, fmt.Errorf("mount bundle: %w", err)
+	}
+	if err := t.addData(spec); err != nil {
+		return nil, err
+	}
+	if err := t.openWays(spec); err != nil {
+		return nil, err
+	}
+	t.freezeApp(spec)
+	return t, t.addView(hidden)
+}
+
+// addData shows what is the instance's own, to write.
+func (t *Tree) addData(spec driver.Spec) error {
 	for _, p := range []string{spec.Data, spec.Socket} {
 		if p == "" {
 			continue
 		}
 		if err := t.show(p, p, true); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	if spec.UID == 0 {
-		return t, nil
+	for _, name := range spec.Writable {
+		if err := t.addWritable(spec, name); err != nil {
+			return fmt.Errorf("make %s writable: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// openWays lets a program with a user of its own reach its directories and its file.
+func (t *Tree) openWays(spec driver.Spec) error {
+	if spec.UID == 0 || spec.Root != "" {
+		return nil
 	}
 	for _, p := range []string{spec.Data, spec.Socket, spec.Dir, spec.Path} {
-		if spec.Root == "" && p != "" && t.shows(p) && !t.leadsAway(p) {
+		if here, exact := t.nearest(p); !exact && (here.exact || driver.Contains(spec.Data, p)) {
+			continue // the program owns the way
+		}
+		if p != "" && !spec.InApp(p) && t.shows(p) && !t.leadsAway(p) {
 			if err := t.openWay(p); err != nil {
-				return nil, err
+				return err
 			}
 		}
 	}
-	return t, nil
+	return nil
 }
 
-// mount shows what the service asks for. The program may have put a link in its data
-// directory: that must not lead out of it.
+// mount shows what the service asks for. A link that the program has put in its data directory must
+// not lead out of it.
 func (t *Tree) mount(spec driver.Spec, m driver.Mount) error {
 	real, err := filepath.EvalSymlinks(m.Source)
 	if err != nil {
 		return plain(err)
 	}
-	own := spec.Data != "" && contains(resolved(spec.Data), real)
+	own := spec.Data != "" && driver.Contains(driver.Resolved(spec.Data), real)
 	switch {
-	case spec.Data != "" && contains(spec.Data, m.Source) && !own:
+	case spec.App != "" && m.Target == driver.AppDir:
+		return errors.New("the service's bundle is at " + driver.AppDir)
+	case spec.Data != "" && driver.Contains(spec.Data, m.Source) && !own:
 		return errors.New("it leads out of the data directory")
-	case spec.Data != "" && contains(spec.Data, m.Target):
+	case spec.Data != "" && driver.Contains(spec.Data, m.Target):
 		return fmt.Errorf("what is in %s is for the program to decide", spec.Data)
 	}
 	for _, hidden := range spec.Hidden {
-		if !own && contains(resolved(hidden), real) {
+		if !own && driver.Contains(driver.Resolved(hidden), real) {
 			return fmt.Errorf("%s is not for instances to see", hidden)
 		}
 	}
@@ -182,6 +216,11 @@ func (t *Tree) addKernel(spec driver.Spec, devices bool) error {
 			places = append(places, place{"/dev/" + name, Tree{kind: bound, source: "/dev/" + name, file: true, writable: true, devices: true}})
 		}
 	}
+	if devices && spec.Terminal {
+		for _, name := range []string{"/dev/tty", spec.Stdin.Name()} {
+			places = append(places, place{name, Tree{kind: bound, source: name, file: true, writable: true, devices: true}})
+		}
+	}
 	if devices && spec.Cgroup != nil {
 		places = append(places, place{"/sys/fs/cgroup", Tree{kind: cgroups}})
 	}
@@ -203,52 +242,28 @@ type place struct {
 	what Tree
 }
 
-// users names the program's user, which is in no file of the node's.
+// ownName is the name of the user who runs ten; "app" if the node has none for it.
+var ownName = sync.OnceValue(func() string {
+	if u, err := user.Current(); err == nil && u.Username != "" {
+		return u.Username
+	}
+	return "app"
+})
+
+// users names the program's user: its own, or the ordinary user who runs ten.
 func users(spec driver.Spec) []place {
+	name, uid, gid := "app", spec.UID, spec.GID
+	if uid == 0 {
+		name, uid, gid = ownName(), os.Geteuid(), os.Getegid()
+	}
 	user, group := "", ""
-	if spec.UID != 0 {
-		user, group = fmt.Sprintf("app:x:%d:%d::%s:/bin/sh\n", spec.UID, spec.GID, spec.Data), fmt.Sprintf("app:x:%d:\n", spec.GID)
+	if uid != 0 {
+		user, group = fmt.Sprintf("%s:x:%d:%d::%s:/bin/sh\n", name, uid, gid, spec.Data), fmt.Sprintf("%s:x:%d:\n", name, gid)
 	}
 	return []place{
 		{"/etc/passwd", Tree{kind: written, source: "root:x:0:0::/:/bin/sh\n" + user + "nobody:x:65534:65534::/:/bin/false\n"}},
 		{"/etc/group", Tree{kind: written, source: "root:x:0:\n" + group + "nogroup:x:65534:\n"}},
 	}
-}
-
-// besideBin is what programs find by where they are installed: libraries, time zones (conda),
-// certificates and settings of OpenSSL (conda), the settings of a Java machine, and that a Python is
-// a virtual environment. Whoever keeps programs in ~/bin may have keys in ~/ssl: those stay hidden.
-var besideBin = []string{"lib*", "share", "ssl/cacert.pem", "ssl/cert.pem", "ssl/certs", "ssl/openssl.cnf", "conf", "pyvenv.cfg"}
-
-// addProgram shows what a service can't do without, to read: the directory that it is
-// started in and that of its program, with what belongs to a bin directory.
-func (t *Tree) addProgram(spec driver.Spec) error {
-	wanted, programs := []string{spec.Dir}, []string{spec.Path}
-	if !strays(spec, spec.Path) {
-		programs = append(programs, resolved(spec.Path))
-	}
-	for _, program := range programs {
-		dir := filepath.Dir(program)
-		if common(dir) { // where people keep other things beside it
-			dir = program
-		}
-		wanted = append(wanted, dir)
-		if filepath.Base(dir) == "bin" {
-			for _, name := range besideBin {
-				found, _ := filepath.Glob(filepath.Join(filepath.Dir(dir), name)) // the pattern is right, or it finds nothing
-				wanted = append(wanted, found...)
-			}
-		}
-	}
-	for _, p := range wanted {
-		if p == "/" || p == "/tmp" || t.shows(p) || spec.Data != "" && contains(spec.Data, p) || strays(spec, p) {
-			continue
-		}
-		if err := t.show(p, p, false); err != nil && !errors.Is(err, fs.ErrNotExist) { // the start says it better
-			return err
-		}
-	}
-	return nil
 }
 
 // strays reports whether a path leads out of where the program may put links.
@@ -260,10 +275,6 @@ func strays(spec driver.Spec, path string) bool {
 		}
 	}
 	return slices.ContainsFunc(own, func(dir string) bool {
-		return dir != "" && contains(dir, path) && !contains(resolved(dir), resolved(path))
+		return dir != "" && driver.Contains(dir, path) && !driver.Contains(driver.Resolved(dir), driver.Resolved(path))
 	})
-}
-
-func common(dir string) bool {
-	return dir == "/" || dir == "/tmp" || dir == "/root" || dir == "/home" || filepath.Dir(dir) == "/home"
 }

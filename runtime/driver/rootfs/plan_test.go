@@ -187,7 +187,40 @@ func TestHiddenFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if here.kind != directory || len(here.below) != 1 || here.below["app"].kind != bound {
+	if here.mirror != spec.Dir || len(here.below) != 1 || here.below["app"].kind != bound {
 		t.Errorf("got %+v, want a directory with the program only", here)
 	}
+}
+
+// TestOwnScript: a #! line shows its interpreter, unless the program could have written that line.
+func TestOwnScript(t *testing.T) {
+	dir, spec := node(t)
+	tool := filepath.Join(dir, "share/tool")
+	for script, shown := range map[string]bool{filepath.Join(dir, "code/run"): true, filepath.Join(spec.Data, "run"): false} {
+		for _, name := range []string{tool, script} {
+			if err := os.WriteFile(name, []byte("#!"+tool+"\n"), 0o755); err != nil {
+				t.Fatal(err)
+			}
+		}
+		spec.Path = script
+		root, err := Plan(spec, true)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if (seen(root, tool) != "") != shown || seen(root, filepath.Join(dir, "share/file")) != "" {
+			t.Errorf("%s: want the interpreter shown: %t, and nothing beside it", script, shown)
+		}
+	}
+}
+
+func FuzzShebang(f *testing.F) {
+	for _, text := range []string{"#!/bin/sh -e\n", "#! /usr/bin/env -S A=1 node\r\n", "#!\nsh", "\x7fELF"} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		line, _, _ := strings.Cut(text, "\n")
+		if name := shebang(text); name != "" && (!strings.HasPrefix(line, "#!") || !slices.Contains(strings.Fields(line[2:]), name)) {
+			t.Errorf("%q is no word of a #! line", name)
+		}
+	})
 }

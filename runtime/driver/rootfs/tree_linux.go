@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/launch"
 )
 
@@ -40,11 +41,14 @@ type Tree struct {
 	writable bool   // by the program
 	devices  bool   // may be used as such
 	options  string // of a file system in memory
+	mirror   string // the directory of the node whose entries are bound here one by one
+	entry    bool   // is such an entry
+	exact    bool   // no link may lead to the source
 	below    map[string]*Tree
 }
 
-// at returns the place for a path, making those on the way. What is bound there already is
-// opened: its entries are bound one by one where the path is not in it.
+// at returns the place for a path, and makes those on the way. Where the path is not in a directory
+// that is bound, that one is opened: its entries are bound one by one.
 func (t *Tree) at(name string) (*Tree, error) {
 	here := t
 	for part := range strings.SplitSeq(strings.Trim(path.Clean(name), "/"), "/") {
@@ -77,7 +81,7 @@ func (t *Tree) put(name string, below *Tree) {
 }
 
 // mostEntries bounds the mounts that one directory may take.
-const mostEntries = 500
+const mostEntries = 5000
 
 // open replaces a directory of the node by one that is made, with the same entries.
 func (t *Tree) open() error {
@@ -91,7 +95,7 @@ func (t *Tree) open() error {
 	for _, e := range entries {
 		if below, ok := t.below[e.Name()]; ok {
 			if below.kind == existing { // no longer
-				below.kind, below.writable = bound, t.writable
+				below.kind, below.writable, below.entry = bound, t.writable, true
 			}
 			continue
 		}
@@ -101,15 +105,15 @@ func (t *Tree) open() error {
 			if err != nil {
 				return err
 			}
-			t.put(e.Name(), &Tree{kind: linked, source: target})
+			t.put(e.Name(), &Tree{kind: linked, source: target, entry: true})
 			continue
 		}
-		t.put(e.Name(), &Tree{kind: bound, source: at, file: !e.IsDir(), writable: t.writable})
+		t.put(e.Name(), &Tree{kind: bound, source: at, file: !e.IsDir(), writable: t.writable, entry: true})
 	}
-	if t.kind == existing {
-		t.kind = hiding // by what has the same entries
-	} else {
+	if t.writable {
 		t.kind = directory
+	} else {
+		t.kind, t.mirror = hiding, driver.Resolved(t.source) // by what has the same entries
 	}
 	t.source = ""
 	return nil
@@ -148,8 +152,8 @@ func (t *Tree) show(source, target string, writable bool) error {
 	return here.adopt()
 }
 
-// adopt notes of places that were to be made that they are there already, in what has been
-// bound above them.
+// adopt goes through the places that were to be made below one that has been bound, and notes those
+// that are there already.
 func (t *Tree) adopt() error {
 	for name, below := range t.below {
 		at := filepath.Join(t.source, name)
@@ -167,80 +171,29 @@ func (t *Tree) adopt() error {
 	return nil
 }
 
-// shows reports whether a path is seen, as part of something that is bound.
-func (t *Tree) shows(name string) bool {
-	here := t
+// nearest returns the last planned place on the way to a path, and whether it is that of the path.
+func (t *Tree) nearest(name string) (here *Tree, exact bool) {
+	here = t
 	for part := range strings.SplitSeq(strings.Trim(path.Clean(name), "/"), "/") {
 		next, ok := here.below[part]
 		if !ok {
-			break
+			return here, false
 		}
 		here = next
 	}
-	return here.kind == bound || here.kind == existing
+	return here, true
 }
 
-// hide puts nothing in the place of whatever shows one of these paths of the node. What is
-// put there afterwards is seen.
-func (t *Tree) hide(paths []string) error {
-	var hidden []string
-	for _, p := range paths {
-		if real, err := filepath.EvalSymlinks(p); err == nil { // what is not there needs no hiding
-			hidden = append(hidden, real)
-		}
-	}
-	shown := make(map[*Tree]string)
-	t.walk("/", func(_ string, here *Tree) {
-		if here.kind == bound {
-			shown[here] = resolved(here.source)
-		}
-	})
-	for here, source := range shown {
-		for _, real := range hidden {
-			if contains(real, source) {
-				*here = Tree{kind: hiding, file: here.file}
-				break
-			}
-			if !contains(source, real) {
-				continue
-			}
-			if err := here.cover(strings.TrimPrefix(real, source), real); err != nil {
-				return fmt.Errorf("hide %s: %w", real, plain(err))
-			}
-		}
-	}
-	return nil
+// shows reports whether a path is seen, as part of something that is bound or as a mirror.
+func (t *Tree) shows(name string) bool {
+	here, exact := t.nearest(name)
+	return here.kind == bound || here.kind == existing || exact && here.mirror != ""
 }
 
-// cover puts nothing in the place of something in what is bound.
-func (t *Tree) cover(name, real string) error {
-	info, err := os.Stat(real)
-	if err != nil {
-		return err
-	}
-	// When somebody renames another file over one that is covered, as editors do, the kernel
-	// takes the cover off. So the directory is shown without it, as it is now; unless the
-	// program may write there, which then would be lost.
-	if !info.IsDir() && !t.writable {
-		parent := t
-		if dir := path.Dir(name); dir != "/" {
-			if parent, err = t.at(dir); err != nil {
-				return err
-			}
-		}
-		if parent.kind == bound || parent.kind == existing {
-			err = parent.open()
-		}
-		if err == nil {
-			delete(parent.below, path.Base(name))
-			return nil
-		}
-	}
-	within, err := t.at(name)
-	if err == nil {
-		*within = Tree{kind: hiding, file: !info.IsDir()}
-	}
-	return err
+// behindLink reports whether a path is a planned link, or lies behind one.
+func (t *Tree) behindLink(name string) bool {
+	here, _ := t.nearest(name)
+	return here.kind == linked
 }
 
 // walk calls f for each place, those above before those below.
@@ -265,21 +218,8 @@ func (t *Tree) Writable() (directories, files []string) {
 	return directories, files
 }
 
-// contains reports whether path is dir or below it.
-func contains(dir, path string) bool {
-	return path == dir || dir == "/" || strings.HasPrefix(path, dir+"/")
-}
-
-// resolved returns a path without links; one that does not exist as it is.
-func resolved(path string) string {
-	if real, err := filepath.EvalSymlinks(path); err == nil {
-		return real
-	}
-	return path
-}
-
-// leadsAway reports whether a link within what is bound is on the way to a path: it leads
-// to what is seen elsewhere, or not at all.
+// leadsAway reports whether there is a link on the way to a path, within what is bound: the link leads
+// to what the program sees elsewhere, or not at all.
 func (t *Tree) leadsAway(name string) bool {
 	here, source := t, ""
 	for part := range strings.SplitSeq(strings.Trim(path.Clean(name), "/"), "/") {
@@ -322,7 +262,7 @@ const (
 	frozen = unix.MOUNT_ATTR_RDONLY
 )
 
-// steps makes the tree at a path, in which made says whether its places have to be made.
+// steps makes the tree at a path. With made, the path itself has to be made first.
 func (t *Tree) steps(at string, made bool) []launch.Step {
 	var out []launch.Step
 	switch t.kind {
@@ -338,12 +278,16 @@ func (t *Tree) steps(at string, made bool) []launch.Step {
 	}
 	switch t.kind {
 	case bound:
-		out = append(out, launch.Mount("mount "+t.source, t.source, at, "", unix.MS_BIND|unix.MS_REC, ""))
+		if t.exact {
+			out = append(out, launch.BindExactly("mount "+t.source, t.source, at))
+		} else {
+			out = append(out, launch.Mount("mount "+t.source, t.source, at, "", unix.MS_BIND|unix.MS_REC, ""))
+		}
 	case hiding:
 		if t.file {
 			return append(out, launch.Mount("hide "+at, os.DevNull, at, "", unix.MS_BIND, ""))
 		}
-		out = append(out, launch.Mount("hide "+at, "tmpfs", at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755,size=64k"))
+		out = append(out, launch.Mount("hide "+at, "tmpfs", at, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=755,size=4m"))
 	case cgroups:
 		out = append(out, launch.Mount("mount "+at, "cgroup2", at, "cgroup2", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC|unix.MS_RDONLY, ""))
 	case memory:
@@ -373,7 +317,7 @@ func (t *Tree) attributes() uint64 {
 	return set
 }
 
-// plain is an error's cause without the path, which whoever reports it names.
+// plain returns an error's cause without the path, which the caller names.
 func plain(err error) error {
 	if e, ok := err.(*fs.PathError); ok { //nolint:errorlint // of package os itself
 		return cmp.Or(e.Err, err)

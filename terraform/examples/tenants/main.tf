@@ -14,14 +14,19 @@ locals {
   program = coalesce(var.program, abspath("${path.module}/../../../examples/hello/hello"))
 }
 
-# The environment belongs to the service, so that a tenant with a secret of its own is one.
-resource "ten_service" "tenant" {
-  for_each     = var.tenants
-  name         = "notes-${each.key}"
+resource "ten_service" "notes" {
+  name         = "notes"
   command      = local.program
   health       = "/health"
   isolation    = "process" # our own code; the default keeps programs apart
-  idle_timeout = each.value.idle_timeout
+  idle_timeout = "5m"
+}
+
+# Each tenant has its own variables, over those of the service. Limits such as memory_limit work alike.
+resource "ten_instance" "tenant" {
+  for_each = var.tenants
+  service  = ten_service.notes.name
+  id       = each.key
 
   env = {
     TENANT = each.key
@@ -31,10 +36,4 @@ resource "ten_service" "tenant" {
   # Terraform keeps these neither in the plan nor in the state: it writes them anew when the version changes.
   env_wo         = { API_KEY = var.api_keys[each.key] }
   env_wo_version = each.value.key_version
-}
-
-resource "ten_instance" "tenant" {
-  for_each = ten_service.tenant
-  service  = each.value.name
-  id       = "main"
 }

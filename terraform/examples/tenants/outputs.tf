@@ -1,4 +1,4 @@
 output "urls" {
   description = "Where each tenant's program is."
-  value       = { for tenant, s in ten_service.tenant : tenant => provider::ten::instance_url(s.name, var.address) }
+  value       = { for tenant, i in ten_instance.tenant : tenant => provider::ten::instance_url(i.ref, var.address) }
 }

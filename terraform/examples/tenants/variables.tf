@@ -1,13 +1,12 @@
 variable "tenants" {
   description = "The tenants, by name. A higher key_version has the tenant's secret written again."
   type = map(object({
-    plan         = optional(string, "small")
-    idle_timeout = optional(string, "5m")
-    key_version  = optional(number, 1)
+    plan        = optional(string, "small")
+    key_version = optional(number, 1)
   }))
   default = {
     acme   = {}
-    globex = { plan = "large", idle_timeout = "0s" }
+    globex = { plan = "large" }
   }
 }
 

@@ -7,10 +7,19 @@ terraform {
   }
 }
 
+resource "ten_bundle" "this" {
+  count      = var.source_dir == null ? 0 : 1
+  source_dir = var.source_dir
+}
+
 resource "ten_service" "this" {
   name    = var.name
   command = var.command
   args    = var.args
+
+  bundle  = var.source_dir == null ? var.bundle : ten_bundle.this[0].digest
+  rollout = var.rollout
+  jobs    = var.jobs
 
   env            = var.env
   env_wo         = var.env_wo
@@ -18,6 +27,8 @@ resource "ten_service" "this" {
 
   # What is null has the provider's default.
   workdir             = var.service.workdir
+  build               = var.service.build
+  migrate             = var.service.migrate
   socket              = var.service.socket
   health              = var.service.health
   health_interval     = var.service.health_interval
@@ -25,6 +36,8 @@ resource "ten_service" "this" {
   isolation_fallbacks = var.service.isolation_fallbacks
   rootfs              = var.service.rootfs
   mounts              = var.service.mounts
+  writable            = var.service.writable
+  port                = var.service.port
   network             = var.service.network
   idle_timeout        = var.service.idle_timeout
   startup_timeout     = var.service.startup_timeout
@@ -48,6 +61,9 @@ resource "ten_service" "this" {
   on_disconnect       = var.service.on_disconnect
   timeouts            = var.service.timeouts
   placement           = var.placement
+
+  storage_replicas        = var.service.storage_replicas
+  storage_replicate_every = var.service.storage_replicate_every
 }
 
 resource "ten_fleet" "this" {

@@ -4,7 +4,7 @@ variable "name" {
 }
 
 variable "command" {
-  description = "The program, on the servers: a name looked up in PATH, or a path. Without args it is split as a shell splits words."
+  description = "The program, in the bundle or on the servers: a name looked up in PATH, or a path. Without args it is split as a shell splits words."
   type        = string
 }
 
@@ -12,6 +12,47 @@ variable "args" {
   description = "The program's arguments."
   type        = list(string)
   default     = null
+}
+
+variable "source_dir" {
+  description = "A directory of this machine with the program's files. It is pushed and rolled out whenever it changes."
+  type        = string
+  default     = null
+}
+
+variable "bundle" {
+  description = "Instead of source_dir, the digest of a ten_bundle. Without either the service keeps the bundle that it has."
+  type        = string
+  default     = null
+
+  validation {
+    condition     = var.bundle == null || var.source_dir == null
+    error_message = "Give bundle or source_dir, not both."
+  }
+}
+
+variable "rollout" {
+  description = "How a changed program reaches the instances; as of ten_service."
+  type = object({
+    trial          = optional(string)
+    timeout        = optional(string)
+    lazy           = optional(bool)
+    guard          = optional(number)
+    guard_requests = optional(number)
+  })
+  default = null
+}
+
+variable "jobs" {
+  description = "Its jobs, by name; as of ten_service."
+  type = map(object({
+    command   = string
+    schedule  = optional(string)
+    time_zone = optional(string)
+    per       = optional(string)
+    timeout   = optional(string)
+  }))
+  default = null
 }
 
 variable "env" {
@@ -38,6 +79,8 @@ variable "service" {
   description = "What else a service has; the attributes are those of ten_service. What is left out has its default."
   type = object({
     workdir             = optional(string)
+    build               = optional(string)
+    migrate             = optional(string)
     socket              = optional(string)
     health              = optional(string)
     health_interval     = optional(string)
@@ -45,6 +88,8 @@ variable "service" {
     isolation_fallbacks = optional(list(string))
     rootfs              = optional(string)
     mounts              = optional(list(string))
+    writable            = optional(list(string))
+    port                = optional(number)
     network             = optional(string)
     idle_timeout        = optional(string)
     startup_timeout     = optional(string)
@@ -66,6 +111,10 @@ variable "service" {
     spawn_on_request    = optional(bool)
     max_instances       = optional(number)
     on_disconnect       = optional(string)
+
+    storage_replicas        = optional(number)
+    storage_replicate_every = optional(string)
+
     timeouts = optional(object({
       create = optional(string)
       read   = optional(string)

@@ -6,10 +6,10 @@ import (
 )
 
 const (
-	// heldLong is how long a program is held back before somebody should know: a burst at its
-	// start is nothing unusual.
+	// After heldLong somebody should know that a program is held back. A shorter burst, at its start
+	// for example, is nothing unusual.
 	heldLong = 5 * time.Second
-	// heldPause is how long it may print freely in between.
+	// It may print freely for heldPause in between and still counts as held back.
 	heldPause = time.Second
 )
 

@@ -54,9 +54,9 @@ type Config struct {
 	Moved func(s *spool.Stream, n int)
 	// Backlog returns how many bytes wait in all spools.
 	Backlog func() int64
-	// Room reports whether the disk has room for all of that to be stored, and for more.
-	// Else only noRoomSpool may wait: a spool that takes what the indexer needs to
-	// empty it would never be emptied.
+	// Room reports whether the disk has room to store all of that, and for more. Else only
+	// noRoomSpool may wait: a spool that takes the room that the indexer needs would never be
+	// emptied.
 	Room func() bool
 	// Full is called when the disk has no room for a spool.
 	Full func()

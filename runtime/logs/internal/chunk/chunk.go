@@ -4,6 +4,7 @@
 package chunk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"time"
 
@@ -95,7 +96,7 @@ func (b *Builder) endGroup() {
 // builder. The chunk owns its memory.
 func (b *Builder) Finish(first uint64) Chunk {
 	b.endGroup()
-	c := Chunk{First: first, Lines: b.lines, Body: append([]byte(nil), b.body...), Terms: append([]byte(nil), b.terms.text...)}
+	c := Chunk{First: first, Lines: b.lines, Body: bytes.Clone(b.body), Terms: bytes.Clone(b.terms.text)}
 	b.body, b.lines = b.body[:0], 0
 	b.terms.reset()
 	return c

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tenement-fleet/tenement/internal/proc"
 )
 
 const (
@@ -43,8 +45,8 @@ type child struct {
 	release sync.Once
 }
 
-// startChild starts a keeper that lives in a session of its own and has nothing of ours
-// but its end of a socket and, to see it deleted, the pipes' directory.
+// startChild starts a keeper in a session of its own. It has no descriptors but its end of a socket
+// and the pipes' directory, to notice when that is deleted.
 func startChild(dir, boot string) (_ *child, err error) {
 	file, err := program()
 	if err != nil {
@@ -71,14 +73,14 @@ func startChild(dir, boot string) (_ *child, err error) {
 		process: p, conn: conn, started: time.Now(),
 		replies: make(chan int64, batchSize), gone: make(chan struct{}),
 	}
-	start, err := startTime(p.Pid)
+	stat, err := proc.ReadStat(p.Pid)
 	if err == nil {
 		err = raiseLimit(p.Pid)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start keeper: %w", err), c.end())
 	}
-	c.id = identity{boot: boot, pid: p.Pid, start: start}
+	c.id = identity{boot: boot, pid: p.Pid, start: stat.Start}
 	return c, nil
 }
 
@@ -126,9 +128,8 @@ func (c *child) receive() {
 	}
 }
 
-// hold sends the named pipes. From then on they are held, even should this process be
-// killed at once: what is sent is in the socket. The replies can wait, unless they
-// become too many.
+// hold sends the named pipes. From then on they are held, even if this process is killed at
+// once: what is sent is in the socket. The replies can wait until there are too many.
 func (c *child) hold(dir string, names []string, held map[string]int) error {
 	var errs []error
 	for _, name := range names {

@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tenement-fleet/tenement/internal/proc"
 )
 
 // identity names a keeper for ever: a pid is used again, with another start time.
@@ -36,36 +37,18 @@ func parseIdentity(name string) (identity, bool) {
 	return identity{boot: part[1], pid: pid, start: start}, err1 == nil && err2 == nil && pid > 0
 }
 
-// startTime reads when a process was started: field 22 of its stat, counted from behind
-// the program's name, which is in parentheses and may hold anything.
-func startTime(pid int) (uint64, error) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, fmt.Errorf("read process state: %w", err)
-	}
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:])) // fields[0] is field 3
-	if len(fields) < 20 {
-		return 0, errors.New("parse process state: not the format of proc(5)")
-	}
-	start, err := strconv.ParseUint(fields[19], 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("parse process state: %w", err)
-	}
-	return start, nil
-}
-
 // end kills the keeper, if it is still there, and waits until it is gone. It touches no
 // other process: the pidfd is opened first, so what is read afterwards is about it.
 func (id identity) end() error {
-	fd, err := unix.PidfdOpen(id.pid, 0)
-	if errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) { // EINVAL: the id of a thread now
+	fd, err := proc.Open(id.pid)
+	if errors.Is(err, os.ErrProcessDone) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("open process: %w", err)
 	}
 	defer func() { _ = unix.Close(fd) }()
-	if start, err := startTime(id.pid); err != nil || start != id.start {
+	if s, err := proc.ReadStat(id.pid); err != nil || s.Start != id.start {
 		return nil // it has ended, and its pid is another's
 	}
 	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", id.pid))

@@ -34,8 +34,8 @@ const (
 // none stands for the descriptor of a pipe that is to be held, and is not.
 const none = -1
 
-// Keeper is ten's side: it knows what is held and sees to it that there is a process
-// that holds it.
+// Keeper is ten's side: it knows which pipes are to be held, and keeps a process running that holds
+// them.
 type Keeper struct {
 	dir, boot string
 	log       *slog.Logger
@@ -69,8 +69,8 @@ func Open(dir, boot string, log *slog.Logger) (*Keeper, error) {
 	return k, nil
 }
 
-// Hold has the named pipes held until Drop. That this machine can't is logged and no
-// error: it makes a difference only should ten be killed.
+// Hold has the keeper hold the named pipes until Drop. Where the machine can't do that, it is
+// logged and no error: it matters only if ten is killed.
 func (k *Keeper) Hold(names ...string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -87,10 +87,10 @@ func (k *Keeper) Hold(names ...string) {
 	k.hold(missing)
 }
 
-// hold has the child, a new one if need be, hold the named pipes and whatever is missing.
-// The caller holds k.mu.
+// hold has the child hold the named pipes and whatever is missing. It starts a child if there is
+// none. The caller holds k.mu.
 func (k *Keeper) hold(names []string) {
-	if k.child != nil && k.child.over() { // its minder has not come to say so
+	if k.child != nil && k.child.over() { // which mind has not noticed yet
 		k.lose()
 	}
 	if k.child == nil {
@@ -199,8 +199,7 @@ func (k *Keeper) Close() error {
 	return nil
 }
 
-// start starts a child that holds nothing, and puts it on record before it does. The
-// caller holds k.mu.
+// start starts a child, and puts it on record before it holds anything. The caller holds k.mu.
 func (k *Keeper) start() error {
 	c, err := startChild(k.dir, k.boot)
 	if err != nil {
@@ -265,7 +264,7 @@ func (k *Keeper) lost(c *child) bool {
 	return true
 }
 
-// lose does without the child, which is gone. The caller holds k.mu.
+// lose forgets the child, which is gone, and notes that nothing is held. The caller holds k.mu.
 func (k *Keeper) lose() {
 	k.log.Warn("the keeper of output pipes has ended, another one is started", "pid", k.child.id.pid)
 	k.child = nil
@@ -275,8 +274,8 @@ func (k *Keeper) lose() {
 	k.behind = true
 }
 
-// HasWriter reports whether any process has the FIFO at path open for writing, as
-// programs have; neither keepers nor what is in it count.
+// HasWriter reports whether any process has the FIFO at path open for writing, as programs do and
+// keepers don't.
 func HasWriter(path string) (bool, error) {
 	const flags = unix.O_NONBLOCK | unix.O_CLOEXEC | unix.O_NOFOLLOW
 	r, err := unix.Open(path, unix.O_RDONLY|flags, 0)

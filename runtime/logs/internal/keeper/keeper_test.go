@@ -15,6 +15,8 @@ import (
 
 	"go.uber.org/goleak"
 	"golang.org/x/sys/unix"
+
+	"github.com/tenement-fleet/tenement/internal/proc"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -90,12 +92,8 @@ func gone(t *testing.T, id identity) {
 }
 
 func alive(id identity) bool {
-	start, err := startTime(id.pid)
-	if err != nil || start != id.start {
-		return false
-	}
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", id.pid))
-	return !strings.Contains(string(b), ") Z ")
+	s, err := proc.ReadStat(id.pid)
+	return err == nil && s.Start == id.start && !s.Ended()
 }
 
 func TestHoldAcrossTens(t *testing.T) {
@@ -296,7 +294,7 @@ func TestOthersAreSpared(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
-	start, err := startTime(cmd.Process.Pid)
+	stat, err := proc.ReadStat(cmd.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -305,7 +303,7 @@ func TestOthersAreSpared(t *testing.T) {
 	mkfifo(t, other.dir, "a")
 	other.Hold("a")
 	for _, id := range []identity{
-		{boot, cmd.Process.Pid, start},                           // no keeper
+		{boot, cmd.Process.Pid, stat.Start},                      // no keeper
 		{boot, other.child.id.pid, other.child.id.start - 1},     // a later one
 		{"other-boot", other.child.id.pid, other.child.id.start}, // one of another boot
 		{boot: boot, pid: 1 << 22, start: 5},                     // no process
@@ -319,7 +317,7 @@ func TestOthersAreSpared(t *testing.T) {
 		t.Fatalf("on record: %v", k.old)
 	}
 	k.Relieve()
-	if !alive(identity{pid: cmd.Process.Pid, start: start}) || !alive(other.child.id) {
+	if !alive(identity{pid: cmd.Process.Pid, start: stat.Start}) || !alive(other.child.id) {
 		t.Error("killed a stranger")
 	}
 	if names, _ := filepath.Glob(filepath.Join(dir, recordPrefix+".*")); len(names) > 0 {

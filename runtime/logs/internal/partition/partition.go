@@ -19,11 +19,11 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
-// schema: the index keeps neither texts nor positions nor lengths: all it answers is
-// which chunks have a term. Terms arrive ready-made,
-// separated by blanks, and consist of ':', '-', '_', ASCII letters and digits and
-// non-ASCII characters; so the tokenizer splits at blanks only. automerge: merging index
-// segments late makes ingestion a third faster and lookups no slower.
+// schema has an index that keeps neither texts nor positions nor lengths: it only answers
+// which chunks have a term. Terms arrive ready-made, separated by blanks. They consist of ':',
+// '-', '_', ASCII letters and digits and non-ASCII characters, so the tokenizer splits at blanks
+// only. automerge: merging index segments late makes ingestion a third faster and lookups no
+// slower.
 const schema = `
 CREATE TABLE meta(boot TEXT NOT NULL);
 CREATE TABLE spool(source TEXT PRIMARY KEY, at INTEGER NOT NULL) WITHOUT ROWID;
@@ -200,21 +200,18 @@ func (d *DB) Next(ctx context.Context) (uint64, error) {
 // Append stores chunks and the offsets that the spool streams have been read to, and
 // forgets the streams named in gone: all of it or nothing.
 func (d *DB) Append(ctx context.Context, chunks []chunk.Chunk, offsets map[string]int64, gone []string) error {
-	tx, err := d.write.BeginTx(ctx, nil)
-	if err != nil {
-		return fmt.Errorf("append log chunks: %w", err)
-	}
-	defer func() { _ = tx.Rollback() }()
-	if err := d.append(ctx, tx, chunks, offsets, gone); err != nil {
-		return fmt.Errorf("append log chunks: %w", err)
-	}
-	if err := tx.Commit(); err != nil {
+	if err := d.append(ctx, chunks, offsets, gone); err != nil {
 		return fmt.Errorf("append log chunks: %w", err)
 	}
 	return nil
 }
 
-func (d *DB) append(ctx context.Context, tx *sql.Tx, chunks []chunk.Chunk, offsets map[string]int64, gone []string) error {
+func (d *DB) append(ctx context.Context, chunks []chunk.Chunk, offsets map[string]int64, gone []string) error {
+	tx, err := d.write.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = tx.Rollback() }()
 	insertChunk, insertTerms, setOffset := tx.StmtContext(ctx, d.chunk), tx.StmtContext(ctx, d.terms), tx.StmtContext(ctx, d.spool)
 	for i := range chunks {
 		c := &chunks[i]
@@ -235,7 +232,7 @@ func (d *DB) append(ctx context.Context, tx *sql.Tx, chunks []chunk.Chunk, offse
 			return err
 		}
 	}
-	return nil
+	return tx.Commit()
 }
 
 // Seal ends appending and folds the write-ahead log into the file as far as searches

@@ -15,6 +15,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -27,8 +28,8 @@ import (
 const (
 	// fileSize is when a file is full and the next is begun.
 	fileSize = 1 << 20
-	// keepSize is how much an idle stream may leave on disk: a file that is read to its
-	// end is deleted only beyond it, so that a chatty program costs no file a line.
+	// An idle stream may leave keepSize on disk. A smaller file stays after it has been read to its
+	// end, or a program that prints now and then would cost a new file for each line.
 	keepSize = 64 << 10
 )
 
@@ -207,7 +208,7 @@ func (s *Stream) begin() (*file, error) {
 func (s *Stream) Read(buf []byte) (int, error) {
 	s.mu.Lock()
 	pos, end := s.start, s.end
-	files := append([]*file(nil), s.files...) // only Consume, which is ours to call, closes them
+	files := slices.Clone(s.files) // only Consume, which is ours to call, closes them
 	ends := make([]int64, len(files))
 	for i, f := range files {
 		ends[i] = f.end
@@ -248,9 +249,9 @@ func (s *Stream) free() {
 	}
 }
 
-// discard takes a file out of use, emptied: what is in it must never appear under another
-// name. Killed between the two, it is a file shorter than its successor expects, which
-// Open drops.
+// discard empties a file and takes it out of use: what is in it must never appear under another
+// name. After a kill in between, the file is shorter than its successor expects, and Open drops
+// it.
 func (s *Stream) discard(f *file) error {
 	if err := f.f.Truncate(0); err != nil {
 		return errors.Join(err, f.f.Close(), os.Remove(filepath.Join(s.dir.path, f.name)))

@@ -16,7 +16,7 @@ type Words struct {
 
 type word struct {
 	folded []byte
-	// whole says for either end whether a term may not go on beyond it.
+	// A match must not lie within a longer term: these say so for either end.
 	wholeStart, wholeEnd bool
 }
 

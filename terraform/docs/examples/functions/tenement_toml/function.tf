@@ -19,4 +19,5 @@ resource "ten_instance" "file" {
 
   service = ten_service.file[each.value.service].name
   id      = each.value.id
+  env     = local.file.settings[each.key].env
 }

@@ -3,12 +3,22 @@ resource "ten_service" "notes" {
   command = "python3 -m http.server {port}"
 }
 
-# One for each customer, served at CUSTOMER.notes.DOMAIN.
+variable "api_key" {
+  type      = string
+  ephemeral = true
+}
+
+# One for each customer, served at CUSTOMER.notes.DOMAIN, with settings of its own.
 resource "ten_instance" "customer" {
-  for_each = toset(["alice", "bob"])
+  for_each = { alice = "512MiB", bob = "128MiB" }
 
   service = ten_service.notes.name
   id      = each.key
+
+  memory_limit   = each.value
+  env            = { CUSTOMER = each.key }
+  env_wo         = { API_KEY = sha256("${each.key}:${var.api_key}") }
+  env_wo_version = 1
 }
 
 # One that stays on a node, has no part in the traffic to the service as a whole, and is

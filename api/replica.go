@@ -1,0 +1,58 @@
+package api
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+)
+
+const (
+	// MaxStorageReplicas is the most servers that keep a replica of one instance.
+	MaxStorageReplicas = 4
+	// DefaultReplicateEvery is the time between two pictures of an instance that is awake.
+	DefaultReplicateEvery = Duration(5 * time.Minute)
+)
+
+// Replica says which other servers keep a picture of an instance's data.
+type Replica struct {
+	Service string `json:"service"`
+	ID      string `json:"id"`
+	// Picture is the digest of the picture's manifest. It is empty after the data were replaced.
+	Picture string `json:"picture,omitempty"`
+	// TakenAt is the moment that the picture shows. It stays while the data don't change.
+	TakenAt time.Time `json:"taken_at,omitzero"`
+	// Nodes are the ids of the servers that keep the picture.
+	Nodes []string `json:"nodes,omitempty"`
+	// Revision is the state's index of the last change.
+	Revision uint64 `json:"revision,omitempty"`
+	// Failover is the last start of the instance from a replica.
+	Failover *Failover `json:"failover,omitempty"`
+}
+
+// Ref returns the name of the instance.
+func (r *Replica) Ref() Ref { return Ref{Service: r.Service, ID: r.ID} }
+
+// Failover says that an instance went on from a replica, because the server with its data was lost.
+type Failover struct {
+	At      time.Time `json:"at"`
+	From    string    `json:"from"`     // name of the lost server, or its id after a removal
+	TakenAt time.Time `json:"taken_at"` // of the replica
+}
+
+// String says how old the replica was.
+func (f *Failover) String() string {
+	return fmt.Sprintf("lost its server %s, and went on from a replica that was %s old", f.From, max(0, f.At.Sub(f.TakenAt)).Round(time.Second))
+}
+
+// ReplicateEvery returns StorageReplicateEvery or its default.
+func (s *Service) ReplicateEvery() Duration {
+	return cmp.Or(s.StorageReplicateEvery, DefaultReplicateEvery)
+}
+
+func (s *Service) validateReplicas(c *fieldChecks) {
+	const least, most = Duration(time.Second), Duration(24 * time.Hour)
+	n, every := s.StorageReplicas, s.ReplicateEvery()
+	check(c, 0 <= n && n <= MaxStorageReplicas, "storage_replicas", n, "0 to 4")
+	check(c, n <= 0 || s.Persist(), "storage_replicas", n, "0 with storage_persist = false: there are no data to keep")
+	check(c, least <= every && every <= most, "storage_replicate_every", every, durationRange{least, most})
+}

@@ -1,8 +1,0 @@
-//go:build !unix
-
-package fake
-
-import "os"
-
-// duplicate returns nil: here the fake prints nothing.
-func duplicate(*os.File) (*os.File, error) { return nil, nil }

@@ -1,0 +1,145 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/backup"
+	"github.com/tenement-fleet/tenement/runtime/bundle"
+	"github.com/tenement-fleet/tenement/runtime/chunks"
+	"github.com/tenement-fleet/tenement/runtime/replica"
+)
+
+const (
+	sampleSize = 3
+	// A picture above sampleBytes is not restored. The check reads sampleChunks of its chunks.
+	sampleBytes  = 64 << 20
+	sampleChunks = 64
+)
+
+func shuffled[T any](list []T) []T {
+	rand.Shuffle(len(list), func(a, b int) { list[a], list[b] = list[b], list[a] }) //nolint:gosec // no secret
+	return list
+}
+
+// checkSample restores a few instances, one of them a changed one. An instance that fails is left
+// out of the backup, so the next one writes all of it again.
+func (r *run) checkSample(ctx context.Context) {
+	var refs []api.Ref
+	for ref, w := range r.written {
+		if w.ID != (chunks.ID{}) {
+			refs = append(refs, ref)
+		}
+	}
+	if n := slices.IndexFunc(shuffled(refs), func(ref api.Ref) bool { return r.written[ref].Sent > 0 }); n > 0 {
+		refs[0], refs[n] = refs[n], refs[0]
+	}
+	for _, ref := range refs[:min(len(refs), sampleSize)] {
+		if err := r.tryRestore(ctx, r.written[ref].ID); err != nil {
+			r.written[ref] = outcome(nil, fmt.Errorf("restore it as a test: %w", err))
+			delete(r.last, ref.String())
+			r.sampleFailed, r.record.TidiedAt = true, time.Time{} // damage seldom hits one chunk alone
+			continue
+		}
+		r.result.Checked = append(r.result.Checked, ref)
+	}
+}
+
+func (r *run) tryRestore(ctx context.Context, id chunks.ID) error {
+	p, err := replica.Open(ctx, id, r.repo)
+	if err != nil {
+		return err
+	}
+	if p.Size > sampleBytes || r.room() != nil {
+		ids := shuffled(slices.Clone(p.Chunks()))
+		return readChunks(ctx, r.repo, ids[:min(len(ids), sampleChunks)])
+	}
+	dir := filepath.Join(r.cfg.Dir, "sample")
+	name, err := filepath.Rel(r.cfg.DataDir, dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(r.cfg.Storage.Remove(name), os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	return errors.Join(r.restoreInto(ctx, r.repo, p, dir), r.cfg.Storage.Remove(name))
+}
+
+func readChunks(ctx context.Context, repo *backup.Repository, ids []chunks.ID) error {
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(atOnce)
+	for _, id := range ids {
+		reads.Go(func() error {
+			_, err := repo.Get(ctx, id)
+			return err
+		})
+	}
+	return reads.Wait()
+}
+
+func (r *run) contents() backup.Contents {
+	return backup.Contents{
+		Picture: func(ctx context.Context, id chunks.ID) ([]chunks.ID, error) {
+			p, err := replica.Open(ctx, id, r.repo)
+			if err != nil {
+				return nil, err
+			}
+			return p.Chunks(), nil
+		},
+		Bundle: func(ctx context.Context, id chunks.ID) ([]chunks.ID, error) {
+			return bundle.ChunksOf(ctx, id, r.repo.Get)
+		},
+	}
+}
+
+func (r *run) tidyDue() bool { return r.result.Time.Sub(r.record.TidiedAt).Abs() >= tidyEvery }
+
+// dropDamaged makes this backup write again what lacks a chunk in the last one.
+func (r *run) dropDamaged(ctx context.Context, last *backup.Catalogue) error {
+	damaged, err := r.repo.Check(ctx, last, r.contents())
+	if len(damaged) > 0 {
+		r.cfg.Logger.Error("the repository has lost chunks: this backup writes them again, but older backups may be damaged",
+			"damaged", len(damaged), "first", damaged[0])
+		r.bundles = nil
+	}
+	for _, name := range damaged {
+		delete(r.last, name)
+	}
+	return err
+}
+
+// tidy applies the keep rule, and once a day removes the unused chunks. It removes nothing while
+// instances wait for a backup, or while the repository is under suspicion.
+func (r *run) tidy(ctx context.Context) error {
+	v, err := r.cfg.State.ConsistentView(ctx)
+	if err != nil || v.Restoring() > 0 || r.sampleFailed {
+		return err
+	}
+	if now, err := r.planIn(v); err != nil || now != r.plan { // the rule may keep more by now
+		return nil
+	}
+	keep, err := backup.ParseKeep(r.plan.Keep)
+	if err != nil {
+		return err
+	}
+	if _, err := r.repo.Forget(ctx, keep); err != nil || !r.tidyDue() {
+		return err
+	}
+	_, err = r.repo.Prune(ctx, r.contents())
+	if errors.Is(err, backup.ErrBusy) { // a former leader's lock; the next backup tries again
+		return nil
+	}
+	if err == nil {
+		r.record.TidiedAt = r.result.Time
+	}
+	return err
+}

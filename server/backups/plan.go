@@ -1,0 +1,199 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/state"
+	"github.com/tenement-fleet/tenement/internal/cron"
+	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/runtime/backup"
+)
+
+// The names of the sealed values. Users write the plan, and the leader writes the record.
+const (
+	sealedPlan   = "backup-plan"
+	sealedRecord = "backup-record"
+)
+
+var errNoPlan = &api.Error{Code: api.CodeNotFound, Message: "this cluster has no repository for backups: name one with 'ten backup set'"}
+
+// load leaves into as it is if the state has no such value.
+func (k *Keeper) load(v *state.View, name string, into any) error {
+	s, ok := v.Sealed(name)
+	if !ok {
+		return nil
+	}
+	text, err := k.cfg.Unseal(s)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, into)
+}
+
+// store fails if the value has changed since v.
+func (k *Keeper) store(ctx context.Context, v *state.View, name string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	var revision uint64
+	if s, ok := v.Sealed(name); ok {
+		revision = s.Revision
+	}
+	return k.cfg.State.PutSealed(ctx, k.cfg.Seal(name, text, &revision))
+}
+
+// planIn returns the plan with its secrets.
+func (k *Keeper) planIn(v *state.View) (p api.BackupPlan, _ error) {
+	if err := k.load(v, sealedPlan, &p); err != nil {
+		return p, api.Errorf(api.CodeConflict, "read the plan of backups: %w: set it again with 'ten backup set'", err)
+	}
+	if p.To == "" {
+		return p, errNoPlan
+	}
+	return p, nil
+}
+
+func targetOf(p api.BackupPlan) backup.Target {
+	s := p.Secrets
+	return backup.Target{
+		URL: p.To, Endpoint: p.Endpoint, Region: p.Region, HostKey: p.HostKey,
+		AccessKey: s.AccessKey, SecretKey: s.SecretKey, Password: s.Password, PrivateKey: s.PrivateKey,
+	}
+}
+
+// placeOf tells repositories apart.
+func placeOf(p api.BackupPlan) string { return p.Endpoint + " " + p.To }
+
+// Plan implements httpapi.Backups.
+func (k *Keeper) Plan() (*api.BackupPlan, error) {
+	v := k.cfg.State.View()
+	p, err := k.planIn(v)
+	if err != nil {
+		return nil, err
+	}
+	r := k.recordIn(v, p)
+	p.Secrets, p.Status = api.BackupSecrets{}, r.BackupStatus
+	p.Status.NextAt, p.Status.Restoring = r.next(p, k.cfg.Now().UTC()), v.Restoring()
+	return &p, nil
+}
+
+// PutPlan implements httpapi.Backups.
+func (k *Keeper) PutPlan(ctx context.Context, p api.BackupPlan, ifMatch *uint64) (*api.BackupPlan, error) {
+	v, err := k.cfg.State.ConsistentView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	have, _ := k.planIn(v) // a put replaces a plan that can't be read
+	p.SetDefaults()
+	p.Secrets, p.Revision, p.Status = keptSecrets(p, have), have.Revision, api.BackupStatus{}
+	if err := cmp.Or(k.validate(p), v.Allows(&state.Command{RestoreData: &state.RestoreData{}})); err != nil {
+		return nil, err
+	}
+	if p != have {
+		if err := checkRevision(have, ifMatch); err != nil {
+			return nil, err
+		}
+	}
+	if p == have && p.Source == api.SourceFile { // a start must not replace a repository that is not mounted
+		return k.Plan()
+	}
+	if err := within.Limit(ctx, openWait, func(ctx context.Context) error { return create(ctx, p) }); err != nil {
+		return nil, told(err)
+	}
+	if p != have {
+		p.Revision = v.Index() + 1
+		if err := k.store(ctx, v, sealedPlan, p); err != nil {
+			return nil, err
+		}
+	}
+	return k.Plan()
+}
+
+func create(ctx context.Context, p api.BackupPlan) error {
+	repo, err := backup.Create(ctx, targetOf(p), p.Secrets.Key)
+	if err != nil {
+		return err
+	}
+	return repo.Close()
+}
+
+// keptSecrets completes the secrets of a put. Stored credentials never go to another place.
+func keptSecrets(p, have api.BackupPlan) api.BackupSecrets {
+	s := p.Secrets
+	if s == (api.BackupSecrets{Key: s.Key}) && placeOf(p) == placeOf(have) {
+		s = have.Secrets
+	}
+	s.Key = cmp.Or(p.Secrets.Key, have.Secrets.Key)
+	return s
+}
+
+func (k *Keeper) validate(p api.BackupPlan) error {
+	_, keepErr := backup.ParseKeep(p.Keep)
+	if err := cmp.Or(p.Validate(), keepErr, targetOf(p).Validate()); err != nil {
+		return err
+	}
+	if _, err := cron.Parse(p.Schedule, ""); p.Schedule != api.BackupManual {
+		if e, ok := errors.AsType[*cron.Error](err); ok {
+			return &api.FieldError{Field: "schedule", Got: e.Got, Want: e.Want + `; or "manual"`}
+		}
+	}
+	if below, err := filepath.Rel(k.cfg.DataDir, strings.TrimPrefix(p.To, "file://")); err == nil && filepath.IsLocal(below) {
+		return &api.FieldError{Field: "to", Got: p.To, Want: "a directory outside the server's data directory"}
+	}
+	if p.Secrets.Key == "" {
+		return &api.FieldError{Field: "secrets.key", Want: "the repository's key; 'ten backup key FILE' makes one for --key-file"}
+	}
+	return nil
+}
+
+func checkRevision(have api.BackupPlan, ifMatch *uint64) error {
+	if ifMatch != nil && *ifMatch != have.Revision {
+		return api.Errorf(api.CodeStaleRevision, "change the plan of backups: its revision is %d, not %d", have.Revision, *ifMatch)
+	}
+	return nil
+}
+
+// DeletePlan implements httpapi.Backups.
+func (k *Keeper) DeletePlan(ctx context.Context, ifMatch *uint64) error {
+	v, err := k.cfg.State.ConsistentView(ctx)
+	if err != nil {
+		return err
+	}
+	have, err := k.planIn(v)
+	if api.CodeOf(err) == api.CodeNotFound {
+		return err
+	}
+	if err := checkRevision(have, ifMatch); err != nil {
+		return err
+	}
+	if n := v.Restoring(); n > 0 {
+		return api.Errorf(api.CodeConflict, "end backups: instances still wait for their data from the repository (%d): 'ten ps' names them", n)
+	}
+	return k.store(ctx, v, sealedPlan, api.BackupPlan{})
+}
+
+// Declare stores the plan of this node's file, and tries until that succeeds. A repository that is
+// away must not keep a server from starting.
+func (k *Keeper) Declare(ctx context.Context, read func() (api.BackupPlan, error)) {
+	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
+		p, err := read()
+		if p.Source = api.SourceFile; err == nil {
+			_, err = k.PutPlan(k.asNode(ctx), p, nil)
+		}
+		if err == nil || ctx.Err() != nil {
+			k.undeclared.Store(nil)
+			return
+		}
+		k.undeclared.Store(new(err.Error()))
+		k.cfg.Logger.Warn("the file's [backup] is not in effect yet", "error", err, "retry_in", pause)
+		within.Pause(ctx, pause)
+	}
+}

@@ -1,0 +1,61 @@
+package httpapi
+
+import (
+	_ "embed"
+	"fmt"
+	"html"
+	"net"
+	"net/http"
+	"strings"
+
+	"github.com/tenement-fleet/tenement/internal/localhost"
+)
+
+//go:embed landing.html
+var landing string
+
+// maxListed is how many instances of a service the start page lists.
+const maxListed = 50
+
+// serveLanding sends the start page. It lists the programs only for a person at this machine, and only
+// while the domain is localhost: a public server may stand behind a proxy that leaves no trace.
+func (s *Server) serveLanding(c *call) error {
+	programs := ""
+	if localhost.Name(s.cfg.Domain) && localhost.Request(c.r) && s.cfg.FromPerson != nil && s.cfg.FromPerson(c.r) {
+		programs = s.listPrograms(c)
+	}
+	c.w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'")
+	return send(c.w, "text/html; charset=utf-8", http.StatusOK, []byte(strings.Replace(landing, "<!-- programs -->\n", programs, 1)))
+}
+
+// listPrograms returns the services and their instances as HTML. Their names need no escaping.
+func (s *Server) listPrograms(c *call) string {
+	domain := s.cfg.Domain
+	if _, port, err := net.SplitHostPort(c.r.Host); err == nil {
+		domain += ":" + html.EscapeString(port)
+	}
+	var b strings.Builder
+	for svc := range c.view.Services() {
+		fmt.Fprintf(&b, "<h2><a href=\"//%s.%s/\">%[1]s</a></h2>\n<ul>\n", svc.Name, domain)
+		n := 0
+		for i := range c.view.Instances(svc.Name) {
+			if n++; n > maxListed {
+				b.WriteString("<li><code>ten ps --all</code> lists the rest.\n")
+				break
+			}
+			i = s.current(i)
+			fmt.Fprintf(&b, "<li><a href=\"//%s.%s.%s/\">%s</a> %s\n", i.ID, i.Service, domain, i.Ref(), html.EscapeString(i.Standing()))
+			if i.Health().Unwell() {
+				fmt.Fprintf(&b, "(<code>ten health %s</code> says why)\n", i.Ref())
+			}
+		}
+		if n == 0 {
+			fmt.Fprintf(&b, "<li>No instance yet: <code>ten spawn %s:main</code> starts one.\n", svc.Name)
+		}
+		b.WriteString("</ul>\n")
+	}
+	if b.Len() == 0 {
+		return "<p>There is no service yet. Run <code>ten init</code> in your app's directory, and start <code>ten serve</code> there.</p>\n"
+	}
+	return b.String()
+}

@@ -1,0 +1,148 @@
+package node
+
+import (
+	"context"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/state"
+	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/server/replicas"
+)
+
+func (n *Node) openReplicas(context.Context, Config) error {
+	n.replicas = replicas.New(replicas.Config{
+		Dir: n.path("replicas"), State: n.consensus, Calls: n.calls, Instances: replicaSource{n},
+		Room: func() error { return checkRoom(n.cfg.DataDir) }, Now: n.now, Logger: n.log,
+	})
+	return n.registry.Register(n.replicas)
+}
+
+// replicaSource implements replicas.Instances. The agent is opened after the replicas.
+type replicaSource struct{ n *Node }
+
+func (s replicaSource) AtRest(ref api.Ref) bool { return s.n.agent.AtRest(ref) }
+
+func (s replicaSource) WhileStill(ctx context.Context, ref api.Ref, f func(context.Context) error) error {
+	return s.n.agent.WhileStill(ctx, ref, f)
+}
+
+func (s replicaSource) ReadData(ctx context.Context, ref api.Ref, f func(context.Context, *os.Root) error) error {
+	return s.n.storage.ReadData(ctx, ref, f)
+}
+
+// replicated is [local] for instances that may have replicas.
+type replicated struct {
+	local
+	replicas *replicas.Keeper
+}
+
+// replicaWait is how long a call to sleep waits for the replica.
+const replicaWait = 10 * time.Second
+
+// Sleep implements peering.Runtime.
+func (r replicated) Sleep(ctx context.Context, ref api.Ref) error {
+	if err := r.local.Sleep(ctx, ref); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, replicaWait)
+	defer cancel()
+	r.replicas.Flush(ctx, ref)
+	return nil
+}
+
+// Exec implements peering.Commands.
+func (r replicated) Exec(ctx context.Context, ref api.Ref, req api.ExecRequest, streams api.ExecStreams) (int, error) {
+	defer r.replicas.Changed(ref)
+	return r.local.Exec(ctx, ref, req, streams)
+}
+
+// StorageUsage implements peering.Runtime.
+func (r replicated) StorageUsage(ctx context.Context, ref api.Ref) (api.Storage, error) {
+	u, err := r.local.StorageUsage(ctx, ref)
+	r.replicas.AddTo(&u, ref)
+	return u, err
+}
+
+// Usages implements peering.Storage.
+func (r replicated) Usages(ctx context.Context) ([]api.Storage, error) {
+	all, err := r.local.Usages(ctx)
+	for i := range all {
+		r.replicas.AddTo(&all[i], api.Ref{Service: all[i].Service, ID: all[i].ID})
+	}
+	return all, err
+}
+
+// RestoreData implements peering.Storage.
+func (r replicated) RestoreData(ctx context.Context, ref api.Ref, name string) error {
+	return r.replicas.Replace(ctx, ref, func() error { return r.local.RestoreData(ctx, ref, name) })
+}
+
+// OfferData implements peering.Storage.
+func (r replicated) OfferData(ctx context.Context, ref api.Ref, path string) error {
+	return r.replicas.Replace(ctx, ref, func() error { return r.local.OfferData(ctx, ref, path) })
+}
+
+// failover implements agent.Data. It takes the data of a lost node from a replica. Each attempt
+// decides anew, so a node that is back in time hands over the newest data itself.
+type failover struct {
+	*dataFetcher
+	replicas *replicas.Keeper
+}
+
+// replicatedOn returns an instance whose data are on a node and have a replica; else nil. An instance
+// that may start empty waits for no holder.
+func replicatedOn(v *state.View, ref api.Ref, node string) (*api.Instance, *api.Service) {
+	in, ok := v.Instance(ref)
+	svc, known := v.Service(ref.Service)
+	if !ok || !known || in.DataNode != node || len(v.Holders(in)) == 0 || !in.BoundToData(svc) && v.ReplicaAt(in) == "" {
+		return nil, nil
+	}
+	return in, svc
+}
+
+// Reach implements agent.Data.
+func (f failover) Reach(ctx context.Context, ref api.Ref, from string) error {
+	v := f.node.View()
+	in, svc := replicatedOn(v, ref, from)
+	if in == nil {
+		return f.dataFetcher.Reach(ctx, ref, from)
+	}
+	_, err := f.useReplica(ctx, v, in, svc)
+	return err
+}
+
+// Fetch implements agent.Data.
+func (f failover) Fetch(ctx context.Context, ref api.Ref, from, dir string) error {
+	v := f.node.View()
+	if in, svc := replicatedOn(v, ref, from); in != nil {
+		if use, err := f.useReplica(ctx, v, in, svc); err != nil {
+			return err
+		} else if use {
+			return f.replicas.Restore(ctx, v, in, dir)
+		}
+	}
+	return f.dataFetcher.Fetch(ctx, ref, from, dir)
+}
+
+// useReplica reports whether the node with an instance's data is lost. An error says why the instance
+// has to wait all the same.
+func (f failover) useReplica(ctx context.Context, v *state.View, in *api.Instance, svc *api.Service) (bool, error) {
+	n, member := v.Node(in.DataNode)
+	switch holders := v.Holders(in); {
+	case member && n.Status != api.NodeDown:
+		return false, nil
+	case member && svc.Disconnect() == api.DisconnectKeep:
+		return false, api.Errorf(api.CodeConflict, "%s", api.WaitsFor(n))
+	case !slices.ContainsFunc(holders, (*api.Node).Reachable):
+		return false, api.Errorf(api.CodeConflict, "that node is lost, and the instance %s", api.WaitsFor(holders[0]))
+	case !member:
+		return true, nil
+	}
+	if !within.Pause(ctx, min(time.Until(n.Deadline), f.lost.patience(n))) {
+		return false, context.Cause(ctx)
+	}
+	return true, f.checkEndedAt(ctx, in.Ref(), n.ID)
+}

@@ -1,0 +1,76 @@
+package node
+
+import (
+	"net"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/server/config"
+	"github.com/tenement-fleet/tenement/server/peers"
+)
+
+// webNames returns all names and addresses of this server for the TLS port's certificate. It leaves
+// out those that a certificate can't hold.
+func webNames(cfg *config.Config, advertised string) []string {
+	hostname, _ := os.Hostname() // "" is left out
+	var out []string
+	add := func(name string) {
+		name = strings.ToLower(strings.TrimSuffix(name, "."))
+		ip := net.ParseIP(name)
+		if ip != nil && ip.IsUnspecified() || ip == nil && secret.CheckWebName(name) != nil || slices.Contains(out, name) {
+			return
+		}
+		out = append(out, name)
+	}
+	for _, name := range []string{
+		"localhost", "127.0.0.1", "::1", hostname, peers.NodeName(cfg), cfg.Bind, advertised, cfg.Domain, "*." + cfg.Domain,
+	} {
+		add(name)
+	}
+	for _, name := range cfg.TLSNames {
+		add(name)
+	}
+	return out
+}
+
+// openWeb makes the TLS port's first certificate. A failure thus stops the start early.
+func (n *Node) openWeb() error {
+	n.web = secret.NewWebCertificates(n.peers.Keyring, webNames(n.cfg, n.peers.Host), n.now)
+	if n.cfg.TLSPort == 0 {
+		return nil
+	}
+	_, err := n.web.For(nil)
+	return err
+}
+
+// ownHosts returns the certificate's names that belong to this server alone.
+func (n *Node) ownHosts() []string {
+	if n.cfg.TLSPort == 0 {
+		return nil
+	}
+	return slices.DeleteFunc(webNames(n.cfg, n.peers.Host), func(name string) bool {
+		return net.ParseIP(name) != nil || name == n.cfg.Domain || strings.HasSuffix(name, "."+n.cfg.Domain) || strings.HasPrefix(name, "*.")
+	})
+}
+
+// tlsStatus describes the certificate of the TLS port.
+func (n *Node) tlsStatus() api.TLSStatus {
+	if n.cfg.TLSPort == 0 {
+		return api.TLSStatus{HTTPPort: n.cfg.Port}
+	}
+	out := api.TLSStatus{Enabled: true, Domain: n.cfg.Domain, HTTPPort: n.cfg.Port, HTTPSPort: n.cfg.TLSPort}
+	cert, err := n.web.For(nil)
+	if err != nil { // it was made once before
+		n.log.Error("the TLS port has no certificate", "error", err)
+		return out
+	}
+	names := slices.Clone(cert.Leaf.DNSNames)
+	for _, ip := range cert.Leaf.IPAddresses {
+		names = append(names, ip.String())
+	}
+	out.Certificates = []api.TLSCertificate{{Names: names, Issuer: cert.Leaf.Issuer.CommonName, NotAfter: cert.Leaf.NotAfter}}
+	return out
+}

@@ -1,0 +1,6 @@
+import {
+  to = ten_backup.main
+  identity = {
+    id = "plan"
+  }
+}
