@@ -22,7 +22,7 @@ PACKAGES ?= $(shell echo $$(( $$(getconf _NPROCESSORS_ONLN) + 2 )))
 TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
 
-.PHONY: help run build release release-check examples test nightly race test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
+.PHONY: help run build release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -49,13 +49,17 @@ test: ## the tests, shuffled, the end-to-end tests included
 	$(GO) test -vet=off -shuffle=on -p $(PACKAGES) -timeout 20m ./... # make lint runs vet
 
 nightly: ## what takes too long for every change: about three hours (root)
-	@set -e; for part in race e2e test-vm-ci test-install test-deb test-apps testacc-faults chaos soak sim fuzz release-check; do \
+	@set -e; for part in race stall e2e test-vm-ci test-install test-deb test-apps testacc-faults chaos soak sim fuzz release-check; do \
 	  begin=$$(date +%s); $(MAKE) $$part; echo "== $$(( $$(date +%s) - begin )) s  make $$part"; done
 
 race: ## the tests, and the servers that they start, under the race detector (needs a C compiler)
 	@command -v $${CC:-cc} >/dev/null 2>&1 || { [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null && apt-get install -y -qq gcc libc6-dev; } || \
 	  { echo "make race: Go's race detector needs a C compiler: apt-get install gcc libc6-dev" >&2; exit 1; }
 	CGO_ENABLED=1 TEN_E2E_RACE=1 GORACE=atexit_sleep_ms=0 $(GO) test -race -shuffle=on -timeout 60m ./...
+
+stall: ## the tests while threads stall at random, which finds flaky ones; STALL='-count=50 ./proxy' chooses
+	overlay=$$(tools/stall/overlay.sh .cache/stall) && GOFLAGS="$$GOFLAGS -overlay=$$overlay" TEN_STALL=$${TEN_STALL:-200} GOMAXPROCS=6 \
+	  $(GO) test -vet=off -count=1 -shuffle=on -p $(PACKAGES) -timeout 60m $(or $(STALL),./...)
 
 test-vm: ## the tests that need cgroup v2, quotas or systemd, in a virtual machine; VM='-run Quota ./e2e/vm'
 	@e2e/vm/run.sh $(VM)
