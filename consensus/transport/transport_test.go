@@ -230,6 +230,10 @@ func TestSlowHandshakesAreBounded(t *testing.T) {
 	if n > most {
 		t.Errorf("%d unproven connections are kept, at most %d are allowed", n, most)
 	}
+	// A handshake counts its eviction after its connection has ended. Close waits for all handshakes.
+	if err := a.Close(); err != nil {
+		t.Fatal(err)
+	}
 	if got := testutil.ToFloat64(a.metrics.handshakes.WithLabelValues("evicted")); got < 4*most {
 		t.Errorf("got %v evictions", got)
 	}
