@@ -219,6 +219,18 @@ func (a *Agent) lastObserved(ref api.Ref, i *api.Instance) *api.Observed {
 	return i.Observed
 }
 
+// observedNow is lastObserved with the present assignment. It reads the reports first: a report leaves
+// them once the state has it, so an assignment that was read earlier may lack it too.
+func (a *Agent) observedNow(ref api.Ref) *api.Observed {
+	if o, ok := a.reports.latest(ref); ok {
+		return &o
+	}
+	if asg, _ := a.cfg.Specs.Assignment(ref); asg.Instance != nil {
+		return asg.Instance.Observed
+	}
+	return nil
+}
+
 // Observed returns the freshest local knowledge of an instance; false when it was never
 // observed.
 func (a *Agent) Observed(ref api.Ref) (api.Observed, bool) {
@@ -230,8 +242,7 @@ func (a *Agent) Observed(ref api.Ref) (api.Observed, bool) {
 			return *o.Clone(), true
 		}
 	}
-	asg, _ := a.cfg.Specs.Assignment(ref)
-	if o := a.lastObserved(ref, asg.Instance); o != nil {
+	if o := a.observedNow(ref); o != nil {
 		return *o.Clone(), true
 	}
 	return api.Observed{}, false

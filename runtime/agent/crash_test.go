@@ -266,3 +266,17 @@ func TestCrashAfterChange(t *testing.T) {
 		n.expect(ref1, api.StateRunning, gateOpen)
 	})
 }
+
+func TestFailedWakeIsObservedAtOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		n.put(plain)
+		n.onReady.set(func(context.Context, *fakeProcess) bool { return false })
+		n.onTerm.set(func(*fakeProcess) { time.Sleep(time.Second) }) // the supervisor pauses after its answer
+		n.open()
+		n.want(ref1, api.DesiredAsleep)
+		wantCode(t, n.agent.Wake(t.Context(), ref1), api.CodeTimeout)
+		if o, _ := n.agent.Observed(ref1); !strings.Contains(o.Reason, "accepted no connections") {
+			t.Errorf("observed %+v", o)
+		}
+	})
+}

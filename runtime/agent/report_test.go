@@ -221,3 +221,18 @@ func TestReportsBounded(t *testing.T) {
 		}
 	})
 }
+
+// TestReportOvertakesAssignment: the state takes a report between the agent's look at an assignment
+// and its look at the reports.
+func TestReportOvertakesAssignment(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		n.put(func(s *api.Service) { s.IdleTimeout = api.Seconds(60) })
+		n.open()
+		n.want(ref1, api.DesiredRunning)
+		n.expectSoon(ref1, api.StateRunning, gateOpen)
+		earlier, _ := n.Assignment(ref1)
+		time.Sleep(2 * time.Minute)
+		n.agent.converge(ref1, earlier)
+		n.expect(ref1, api.StateAsleep, gateAsleep)
+	})
+}

@@ -76,7 +76,7 @@ type ticket struct {
 }
 
 func newSupervisor(a *Agent, ref api.Ref, asg api.Assignment) *supervisor {
-	o := a.lastObserved(ref, asg.Instance)
+	o := a.observedNow(ref)
 	s := &supervisor{
 		agent:    a,
 		ref:      ref,
@@ -420,9 +420,8 @@ func (s *supervisor) answer(a action) {
 		if svc := s.m.Service; deployed(svc) && unpromoted(svc) && (a.code == api.CodeFailed || a.code == api.CodeTimeout) {
 			err = trialError{e, svc}
 		}
-	} else {
-		s.publish() // who is answered may ask for the state at once
 	}
+	s.publish() // who is answered may ask for the state at once
 	s.up = answerAll(s.up, err)
 }
 
