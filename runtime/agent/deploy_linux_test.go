@@ -28,7 +28,6 @@ type deployNode struct {
 	visits  atomic.Int64
 	sick    atomic.Bool  // health checks fail
 	checks  atomic.Int64 // that have failed
-	ahead   atomic.Int64 // of the agent's clock
 	onFetch hook[func(ctx context.Context) error]
 }
 
@@ -66,7 +65,7 @@ func (n *deployNode) restart() {
 		c.Logger = slog.New(slog.NewTextHandler(n.t.Output(), nil))
 		c.Drivers, c.Hidden = map[api.Isolation]driver.Driver{n.driver.Name(): n.driver}, []string{c.DataDir}
 		c.Gate, c.Readiness, c.Checker, c.Bundles, c.Storage, c.Snapshots = n, n.readiness, n, n, n.store, n.store
-		c.Now = func() time.Time { return time.Now().Add(time.Duration(n.ahead.Load())) }
+		c.Now = n.now
 	})
 }
 

@@ -423,34 +423,6 @@ func TestFetchInterrupted(t *testing.T) {
 	}
 }
 
-// TestFetchesAtOnce: few at a time, and none takes a start's place.
-func TestFetchesAtOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *node) {
-		var now, most atomic.Int32
-		d := &fakeData{}
-		d.fetch.set(func(context.Context, string) error {
-			if c := now.Add(1); c > most.Load() {
-				most.Store(c)
-			}
-			defer now.Add(-1)
-			time.Sleep(time.Second)
-			return nil
-		})
-		n.put(plain)
-		n.open(d.config, func(c *Config) { c.MaxStarts = 1 })
-		for i := range 20 {
-			n.arrive(api.Ref{Service: "web", ID: fmt.Sprint("i", i)}, 2)
-		}
-		n.want(ref1, api.DesiredRunning)
-		n.expectSoon(ref1, api.StateRunning, gateOpen)
-		time.Sleep(6 * time.Second)
-		synctest.Wait()
-		if most.Load() != fetchesAtOnce || now.Load() != 0 {
-			t.Errorf("%d fetches at once, want %d; %d still going", most.Load(), fetchesAtOnce, now.Load())
-		}
-	})
-}
-
 // TestInstancesOfALostNode: nobody waits in a slot for a node that is down, neither the
 // instances that come from there nor those that come from others.
 func TestInstancesOfALostNode(t *testing.T) {

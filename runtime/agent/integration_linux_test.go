@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -32,7 +33,10 @@ type realNode struct {
 	driver    driver.Driver
 	opened    chan api.Endpoint
 	lines     lines
+	ahead     atomic.Int64 // of the agent's clock
 }
+
+func (n *realNode) now() time.Time { return time.Now().Add(time.Duration(n.ahead.Load())) }
 
 // lines takes a log and hands it out by line.
 type lines chan string
@@ -81,6 +85,16 @@ func (n *realNode) Open(ref api.Ref, ep api.Endpoint) {
 	n.opened <- ep
 }
 
+// serving returns what is observed of an instance whose gate has opened. The gate opens first.
+func (n *realNode) serving(ref api.Ref) api.Observed {
+	n.t.Helper()
+	if err := n.agent.Wake(n.t.Context(), ref); err != nil {
+		n.t.Fatal(err)
+	}
+	o, _ := n.agent.Observed(ref)
+	return o
+}
+
 // runs has the service run a program of the test binary.
 func runs(kind string) func(*api.Service) {
 	return func(s *api.Service) {
@@ -100,6 +114,7 @@ func (n *realNode) reopen() {
 	n.open(func(c *Config) {
 		c.Logger = slog.New(slog.NewTextHandler(n.lines, nil))
 		c.Drivers = map[api.Isolation]driver.Driver{api.IsolationProcess: n.driver}
+		c.Now = n.now
 		c.Gate, c.Readiness, c.Checker = n, n.readiness, health.NewChecker(health.CheckerConfig{})
 	})
 }
@@ -194,7 +209,7 @@ func TestRealAdoption(t *testing.T) {
 		if got := get(t, ep); got != 1 {
 			t.Fatalf("started %d times, want 1", got)
 		}
-		if o, _ := n.agent.Observed(ref1); o.PID != before.PID {
+		if o := n.serving(ref1); o.PID != before.PID {
 			t.Fatalf("pid %d, want %d", o.PID, before.PID)
 		}
 	}

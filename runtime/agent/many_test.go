@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -186,6 +187,35 @@ func TestClosed(t *testing.T) {
 		n.changed(ref1)
 		if n.process(ref1) == nil {
 			t.Error("closing ended a process")
+		}
+	})
+}
+
+// TestFetchesAtOnce: few at a time, and none takes a start's place.
+func TestFetchesAtOnce(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *node) {
+		var now, most atomic.Int32
+		var mu sync.Mutex
+		d := &fakeData{}
+		d.fetch.set(func(context.Context, string) error {
+			mu.Lock()
+			most.Store(max(most.Load(), now.Add(1)))
+			mu.Unlock()
+			defer now.Add(-1)
+			time.Sleep(time.Second)
+			return nil
+		})
+		n.put(plain)
+		n.open(d.config, func(c *Config) { c.MaxStarts = 1 })
+		for i := range 20 {
+			n.arrive(api.Ref{Service: "web", ID: fmt.Sprint("i", i)}, 2)
+		}
+		n.want(ref1, api.DesiredRunning)
+		n.expectSoon(ref1, api.StateRunning, gateOpen)
+		time.Sleep(6 * time.Second)
+		synctest.Wait()
+		if most.Load() != fetchesAtOnce || now.Load() != 0 {
+			t.Errorf("%d fetches at once, want %d; %d still going", most.Load(), fetchesAtOnce, now.Load())
 		}
 	})
 }

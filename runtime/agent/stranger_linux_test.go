@@ -24,7 +24,7 @@ func (n *realNode) takePort(t *testing.T) (port int, leave func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.agent.ports.Free(port)
+	defer n.agent.ports.Free(port) // until the stranger listens, the claim keeps other tests away
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = []string{envProgram + "=stranger", "PORT=" + strconv.Itoa(port)}
 	out, err := cmd.StdoutPipe()
@@ -79,12 +79,16 @@ func TestStrangerStays(t *testing.T) {
 	n.serve("shared")
 	n.put(func(s *api.Service) {
 		runs("shared")(s)
-		s.StartupTimeout, s.Restart = api.Duration(time.Second), api.RestartNever
+		s.StartupTimeout, s.Restart = api.Duration(time.Hour), api.RestartNever
 	})
 	port, leave := n.takePort(t)
 	defer leave()
 	n.want(ref1, api.DesiredAsleep)
-	err := n.agent.Wake(t.Context(), ref1)
+	woken := async(func() error { return n.agent.Wake(t.Context(), ref1) })
+	n.awaitLog("stranger on port")
+	n.ahead.Store(int64(time.Hour))
+	n.changed(ref1) // the supervisor looks at the clock
+	err := <-woken
 	wantCode(t, err, api.CodeTimeout)
 	if want := fmt.Sprintf("listens on port %d, which is this instance's", port); !strings.Contains(err.Error(), want) {
 		t.Errorf("error %q, want it to say %q", err, want)

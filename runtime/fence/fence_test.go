@@ -24,6 +24,9 @@ func TestMain(m *testing.M) {
 				return nil, errors.New("told to fail")
 			}
 			return func(_ context.Context, expired func() bool) (int, error) {
+				for _, err := os.Stat(args[0] + held); err == nil; _, err = os.Stat(args[0] + held) {
+					time.Sleep(time.Millisecond)
+				}
 				if !expired() {
 					return 0, nil
 				}
@@ -57,6 +60,21 @@ func (w world) open(t *testing.T) *Fence {
 func newWorld(t *testing.T) world {
 	dir := t.TempDir()
 	return world{dir, filepath.Join(dir, "killed")}
+}
+
+const held = ".held"
+
+// hold pauses every guard before it kills, so that the test need not be faster than a lease.
+func (w world) hold(t *testing.T) (release func()) {
+	t.Helper()
+	if err := os.WriteFile(w.killed+held, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return func() {
+		if err := os.Remove(w.killed + held); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // kills waits until a guard has killed, and returns its pid.
@@ -146,7 +164,8 @@ func TestGuard(t *testing.T) {
 func TestTakeOver(t *testing.T) {
 	w := newWorld(t)
 	one := w.open(t)
-	end := Now() + 2*time.Second
+	release := w.hold(t)
+	end := Now() + time.Second
 	if err := one.Extend(end); err != nil {
 		t.Fatal(err)
 	}
@@ -162,6 +181,7 @@ func TestTakeOver(t *testing.T) {
 		t.Errorf("the end has become %s, want %s", two.lease.End, end)
 	}
 	second := two.child.process.Pid
+	release()
 	gone(t, first)
 	if by := w.kills(t); by != second || Now() < end {
 		t.Errorf("killed by %d, want %d", by, second)
@@ -173,6 +193,7 @@ func TestTakeOver(t *testing.T) {
 func TestRest(t *testing.T) {
 	w := newWorld(t)
 	one := w.open(t)
+	release := w.hold(t)
 	if err := one.Extend(Now() + time.Second); err != nil {
 		t.Fatal(err)
 	}
@@ -184,6 +205,7 @@ func TestRest(t *testing.T) {
 	if err := two.Rest(); err != nil {
 		t.Fatal(err)
 	}
+	release()
 	gone(t, first)
 	w.spared(t, math.MaxInt64)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/within"
 )
 
 // A program that prints as fast as it can neither delays a neighbour's lines nor fills
@@ -22,12 +24,15 @@ func TestFlood(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	s := openStore(t, Config{Registerer: reg, InstanceRate: api.MiB, InstanceBurst: 2 * api.MiB, NodeRate: api.MiB, NodeBurst: 2 * api.MiB})
 	noisy := api.Ref{Service: "noisy", ID: "one"}
+	begun := time.Now()
 	flood := startProgram(t, s, noisy, "flood")
 	quiet, _ := open(t, s, alice)
+	if err := within.Poll(ctx(t), func() (bool, error) { return s.pump.Throttled() > 0, nil }); err != nil {
+		t.Fatal("never throttled:", err)
+	}
 
-	var worst, sum time.Duration
 	const rounds = 20
-	begun := time.Now()
+	var delays []time.Duration
 	after := uint64(0)
 	for i := range rounds {
 		printed := time.Now()
@@ -39,30 +44,25 @@ func TestFlood(t *testing.T) {
 			after = e.Seq
 			break
 		}
-		worst = max(worst, time.Since(printed))
-		sum += time.Since(printed)
+		delays = append(delays, time.Since(printed))
 	}
-	// Where the bar is 250 ms; the average stays below even on a loaded machine.
-	if mean := sum / rounds; mean > 250*time.Millisecond {
-		t.Errorf("a quiet program's line was visible after %v on average", mean)
+	// The bar is 250 ms. A pause of the machine does not move the median.
+	if slices.Sort(delays); delays[rounds/2] > 250*time.Millisecond {
+		t.Errorf("a quiet program's lines were visible after %v", delays)
 	}
-	t.Logf("visible after %v on average, %v at worst", sum/rounds, worst)
 	if err := flood.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	took := time.Since(begun)
 	_ = flood.Wait()
 	if err := s.Close(noisy); err != nil {
 		t.Fatal(err)
 	}
+	took := time.Since(begun)
 	if got, most := int64(s.feed.last())*120, int64(2<<20+128<<10)+int64(took.Seconds()*1.2*(1<<20)); got > most {
 		t.Errorf("%d bytes stored in %v, want at most %d", got, took, most)
 	}
 	if got := testutil.CollectAndCount(reg); got != 8 {
 		t.Errorf("%d metrics", got)
-	}
-	if s.pump.Throttled() == 0 {
-		t.Error("never throttled")
 	}
 }
 

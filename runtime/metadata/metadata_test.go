@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -40,9 +39,10 @@ const envDial = "TEN_METADATA_DIAL"
 
 func TestMain(m *testing.M) {
 	if to := os.Getenv(envDial); to != "" {
-		conn, err := net.DialTimeout("tcp", to, 300*time.Millisecond)
-		if err == nil {
-			_ = conn.Close()
+		// A rule refuses within the call, so there is no answer to wait for.
+		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK, 0)
+		if at := netip.MustParseAddrPort(to); err == nil {
+			err = unix.Connect(fd, &unix.SockaddrInet4{Addr: at.Addr().As4(), Port: int(at.Port())})
 		}
 		fmt.Print(errors.Is(err, unix.EACCES))
 		os.Exit(0)

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
@@ -390,7 +391,10 @@ func TestNoLoopLeft(t *testing.T) {
 		t.Fatalf("%s has %q, want %q", device, backingFile(device), d.image)
 	}
 	must(t, f.Remove(Name(one)))
-	if backingFile(device) == d.image {
+	// Another process may have the device open for a moment, in its search for a free one.
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if within.Poll(ctx, func() (bool, error) { return backingFile(device) != d.image, nil }) != nil {
 		t.Error("the loop device is left")
 	}
 	if left, _ := filepath.Glob(f.imagePath("*")); len(left) > 0 {

@@ -3,6 +3,7 @@ package ports
 import (
 	"errors"
 	"net"
+	"strconv"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -87,15 +88,20 @@ func TestPortsAreUnique(t *testing.T) {
 
 // TestCanListen sees whoever listens, on any address.
 func TestCanListen(t *testing.T) {
-	for _, at := range []struct{ network, address string }{
-		{"tcp4", "127.0.0.1:0"}, {"tcp4", "127.0.0.9:0"}, {"tcp4", "0.0.0.0:0"}, {"tcp6", "[::]:0"}, {"tcp6", "[::1]:0"}, {"tcp", ":0"},
+	ports := New() // the kernel's choice may be in use on another address
+	defer ports.Close()
+	for _, at := range []struct{ network, host string }{
+		{"tcp4", "127.0.0.1"}, {"tcp4", "127.0.0.9"}, {"tcp4", "0.0.0.0"}, {"tcp6", "::"}, {"tcp6", "::1"}, {"tcp", ""},
 	} {
-		ln, err := net.Listen(at.network, at.address)
+		port, err := ports.Take()
+		if err != nil {
+			t.Fatal(err)
+		}
+		ln, err := net.Listen(at.network, net.JoinHostPort(at.host, strconv.Itoa(port)))
 		if err != nil {
 			t.Logf("not tried: %v", err)
 			continue
 		}
-		port := ln.Addr().(*net.TCPAddr).Port
 		if canListen(port) {
 			t.Errorf("somebody listens at %s and is not seen", ln.Addr())
 		}
