@@ -13,7 +13,7 @@ import (
 
 const (
 	// cacheVersion has to change with the cutting of chunks and with the search for secrets.
-	cacheVersion = "1"
+	cacheVersion = "2"
 	cacheSuffix  = ".scan"
 	cacheMaxAge  = 30 * 24 * time.Hour
 	// settled is the age from which a file's times show every further change. The coarsest file

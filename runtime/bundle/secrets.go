@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
 // Secret is a file that probably should not reach the servers, where every instance of the service
@@ -27,6 +29,7 @@ type secretPattern struct {
 var secretPatterns = sync.OnceValue(func() []secretPattern {
 	return []secretPattern{
 		{"a private key", regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY( BLOCK)?-----(\s|\\[rn])+([A-Za-z0-9+/]{20}|[A-Z][A-Za-z-]+: )`)},
+		{"a key of backups or of age", regexp.MustCompile(`AGE-SECRET-KEY-1[0-9A-Z]{58}`)},
 		{"a token of tenement", regexp.MustCompile(`ten_[0-9a-f]{12}_[\w-]{43}`)},
 		{"an AWS access key", regexp.MustCompile(`AKIA[A-Z2-7]{16}\b`)},
 		{"a GitHub token", regexp.MustCompile(`gh[pousr]_[A-Za-z0-9]{36}`)},
@@ -43,6 +46,9 @@ func suspect(file string, head []byte) string {
 		if name == "node_modules" || name == "site-packages" || name == "vendor" {
 			return ""
 		}
+	}
+	if bytes.HasPrefix(head, []byte("\xff\xfe")) { // PowerShell writes UTF-16
+		head = []byte(typed.Decode(head))
 	}
 	name, ext := path.Base(file), path.Ext(file)
 	switch {

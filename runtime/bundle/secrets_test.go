@@ -31,3 +31,13 @@ func TestEnvFilesAreSuspect(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyOfBackupsIsSuspect(t *testing.T) {
+	key := "AGE-SECRET-KEY-1" + strings.Repeat("Q", 58) + "\r\n"
+	utf16 := "\xff\xfe" + strings.ReplaceAll(key, "", "\x00")[1:]
+	for text, want := range map[string]bool{key: true, utf16: true, "AGE-SECRET-KEY-1…": false} {
+		if got := suspect("backup.key", []byte(text)); (got != "") != want {
+			t.Errorf("%q: got %q", text, got)
+		}
+	}
+}
