@@ -22,7 +22,7 @@ var types = []any{
 	new(api.Node), new(api.Capacity), new(api.Token), new(api.Event), new(api.LogEntry), new(api.LogQuery),
 	new(api.Error), new(api.FieldError), new(api.Problem), new(api.Capability),
 	new(api.SpawnRequest), new(api.WeightRequest), new(api.DeployRequest), new(api.RouteRequest), new(api.RouteResult),
-	new(api.TokenRequest), new(api.TokenPut), new(api.CreatedToken), new(api.Health), new(api.ClusterHealth), new(api.Storage),
+	new(api.TokenRequest), new(api.TokenPut), new(api.CreatedToken), new(api.Health), new(api.ClusterHealth), new(api.Storage), new(api.StorageBackup),
 	new(api.Leftover), new(api.DataAdoption), new(api.Move), new(api.StorageGC), new(api.DataSnapshot), new(api.DataSnapshotRequest),
 	new(api.Replica), new(api.Failover),
 	new(api.DataDifference), new(api.DataFile),

@@ -160,6 +160,16 @@ type Storage struct {
 	Replica *Replica `json:"replica,omitempty"`
 	// ReplicaAge is for how long the data may have had changes that no replica has.
 	ReplicaAge Duration `json:"replica_age,omitempty"`
+	// Backup is only in the list of all instances. It is absent without a plan or without data.
+	Backup *StorageBackup `json:"backup,omitempty"`
+	// Unmeasured says that no server answered for the instance. Path and Used are then unknown.
+	Unmeasured bool `json:"unmeasured,omitempty"`
+}
+
+// StorageBackup is the newest backup of an instance's data. It is empty if there is none.
+type StorageBackup struct {
+	TakenAt time.Time `json:"taken_at,omitzero"`
+	Problem string    `json:"problem,omitempty"` // why the repository could not be read
 }
 
 // Leftover is a file or directory of a node that belongs to no instance there. GET

@@ -333,7 +333,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	trusted := n.cfg.TrustedNetworks()
 	n.api, err = httpapi.New(httpapi.Config{ //nolint:contextcheck // each request has its own
 		NodeID: n.consensus.ID(), Version: opts.Version, Cluster: c, Backups: n.backups,
-		Runtime: all, Storage: all, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
+		Runtime: all, Storage: withAges{all, n.backups, n.now}, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
 		Registry: n.registry, MetricsPublic: n.cfg.MetricsPublic, Upgrade: opts.Upgrade, Logger: n.log, Now: opts.Now,
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting,
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
