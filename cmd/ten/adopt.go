@@ -15,13 +15,13 @@ import (
 )
 
 func (a *app) storageAdoptCommand() *cobra.Command {
-	var from, path string
+	var which leftoverChoice
 	var yes bool
 	cmd := &cobra.Command{
 		Use: "adopt [SERVICE:ID]", Short: "Give an instance its earlier data back",
 		Long: `Gives an instance its earlier data back. Such data exist after a lost server has
-returned, or after 'ten spawn --fresh'. Without arguments the command lists
-them.
+returned, and after 'ten restore' or 'ten spawn --fresh'. Without arguments the
+command lists them.
 
 The instance is stopped meanwhile, and its requests wait. Its present data are
 kept, and you can adopt them later. 'ten storage gc --all' removes them.`,
@@ -29,55 +29,69 @@ kept, and you can adopt them later. 'ten storage gc --all' removes them.`,
 		Args:              between(0, 1),
 		ValidArgsFunction: complete(1, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var ref api.Ref
-			if len(args) > 0 {
-				var err error
-				if ref, err = api.ParseRef(args[0]); err != nil {
-					return refused(cmd, err)
-				}
+			if len(args) == 0 {
+				return a.listAdoptable(cmd.Context(), which)
 			}
-			found, names, err := a.leftovers(cmd.Context())
-			if err != nil {
-				return err
-			}
-			found = slices.DeleteFunc(found, func(l *api.Leftover) bool {
-				return len(args) > 0 && l.Instance != ref.String() || !adoptableAt(l, names, from, path)
-			})
-			if len(args) > 0 && len(found) == 1 {
-				return a.adopt(cmd, ref, found[0], names, yes)
-			}
-			if a.json {
-				return printList(a, found)
-			}
-			if len(found) > 0 {
-				if err := a.printTable(a.adoptableTable(found, names)); err != nil {
-					return err
-				}
-			}
-			switch {
-			case len(args) == 0 && len(found) == 0:
-				a.note("nothing lies elsewhere than where its instance is")
-				return nil
-			case len(args) == 0:
-				a.note("'ten storage adopt SERVICE:ID' has an instance go on with it")
-				return nil
-			case len(found) == 0:
-				return api.Errorf(api.CodeNotFound, "no data of %s lie elsewhere, on the servers that can be reached", ref)
-			default:
-				return refused(cmd, errors.New("there are several: say which by --from or --path"))
-			}
+			return onInstance(func(cmd *cobra.Command, ref api.Ref, _ []string) error { return a.adopt(cmd, ref, which, yes) })(cmd, args)
 		},
 	}
-	cmd.Flags().StringVar(&from, "from", "", "only data on this `server`")
-	cmd.Flags().StringVar(&path, "path", "", "only data at this `path`, as listed")
+	a.leftoverFlags(cmd, &which)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	must(cmd.RegisterFlagCompletionFunc("from", completeFlag(a.nodeNames)))
 	return cmd
 }
 
+// leftoverChoice holds --from and --path.
+type leftoverChoice struct{ from, path string }
+
+func (a *app) leftoverFlags(cmd *cobra.Command, c *leftoverChoice) {
+	cmd.Flags().StringVar(&c.from, "from", "", "only data on this `server`")
+	cmd.Flags().StringVar(&c.path, "path", "", "only data at this `path`, as listed")
+	must(cmd.RegisterFlagCompletionFunc("from", completeFlag(a.nodeNames)))
+}
+
+// adoptable is [app.leftovers] for those that match the choice and can be adopted.
+func (a *app) adoptable(ctx context.Context, c leftoverChoice) ([]*api.Leftover, map[string]string, error) {
+	found, names, err := a.leftovers(ctx)
+	return slices.DeleteFunc(found, func(l *api.Leftover) bool {
+		return !l.Adoptable() || c.from != "" && l.Node != c.from && names[l.Node] != c.from || c.path != "" && l.Path != c.path
+	}), names, err
+}
+
+func (a *app) listAdoptable(ctx context.Context, which leftoverChoice) error {
+	found, names, err := a.adoptable(ctx, which)
+	if err != nil {
+		return err
+	}
+	err = printRows(a, found, "nothing lies elsewhere than where its instance is", func(all []*api.Leftover) *table { return a.adoptableTable(all, names) })
+	if len(found) > 0 && !a.json {
+		a.note("'ten storage adopt SERVICE:ID' has an instance go on with it")
+	}
+	return err
+}
+
+// chooseLeftover returns the instance's one matching leftover, and the name of its node. It lists
+// several, and fails.
+func (a *app) chooseLeftover(cmd *cobra.Command, ref api.Ref, which leftoverChoice) (*api.Leftover, string, error) {
+	found, names, err := a.adoptable(cmd.Context(), which)
+	found = slices.DeleteFunc(found, func(l *api.Leftover) bool { return l.Instance != ref.String() })
+	switch {
+	case err != nil:
+		return nil, "", err
+	case len(found) == 0:
+		return nil, "", api.Errorf(api.CodeNotFound, "no data of %s lie elsewhere, on the servers that can be reached", ref)
+	case len(found) == 1:
+		return found[0], cmp.Or(names[found[0].Node], found[0].Node), nil
+	}
+	err = printRows(a, found, "", func(all []*api.Leftover) *table { return a.adoptableTable(all, names) })
+	return nil, "", cmp.Or(err, refused(cmd, errors.New("there are several: say which by --from or --path")))
+}
+
 // adopt asks before it replaces the data that an instance has by a leftover.
-func (a *app) adopt(cmd *cobra.Command, ref api.Ref, l *api.Leftover, names map[string]string, yes bool) error {
-	name := cmp.Or(names[l.Node], l.Node)
+func (a *app) adopt(cmd *cobra.Command, ref api.Ref, which leftoverChoice, yes bool) error {
+	l, name, err := a.chooseLeftover(cmd, ref, which)
+	if err != nil {
+		return err
+	}
 	if !yes {
 		has := ""
 		err := a.call(cmd.Context(), "measuring storage", waitTime, func(ctx context.Context, c *client.Client) error {

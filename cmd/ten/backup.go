@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"strings"
 	"time"
 
@@ -23,8 +24,9 @@ func (a *app) backupCommand() *cobra.Command {
 		Use: "backup", Short: "Back up the state and all data, outside the servers",
 		Long: `Makes a backup now: the state, the bundles in use, and what has changed in the
 instances' data. Programs keep running. The command fails if the backup lacks
-an instance. 'ten backup set' names the repository and the schedule first.`,
-		Example: "  ten backup key backup.key\n  ten backup set /mnt/backups --key-file backup.key\n  ten backup",
+an instance. 'ten backup set' names the repository and the schedule first.
+'ten restore' brings data back.`,
+		Example: "  ten backup key ~/backup.key\n  ten backup set /mnt/backups --key-file ~/backup.key\n  ten backup",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			b, err := fetchWith(cmd.Context(), a, "making a backup", noLimit, (*client.Client).CreateBackup, req)
 			if err != nil {
@@ -70,9 +72,13 @@ func (a *app) backupKeyCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "key FILE", Short: "Make the key for a new repository", Args: between(1, 1),
 		Long: `Writes a new key to a file that only you can read. Keep a copy away from the
-servers. Nobody can read the backups without it, and the cluster never shows it.`,
-		Example: "  ten backup key backup.key",
-		RunE: func(_ *cobra.Command, args []string) error {
+servers, and none in an app's directory. Nobody can read the backups without it,
+and the cluster never shows it.`,
+		Example: "  ten backup key ~/backup.key",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "-" {
+				return refused(cmd, errors.New("name a file: the key is never printed"))
+			}
 			if _, err := os.Lstat(args[0]); err == nil {
 				return fmt.Errorf("%s exists, and backups may depend on it: name another file", args[0])
 			}
@@ -91,13 +97,16 @@ servers. Nobody can read the backups without it, and the cluster never shows it.
 func (a *app) backupSetCommand() *cobra.Command {
 	var b config.Backup
 	cmd := &cobra.Command{
-		Use: "set REPOSITORY", Short: "Say where and when backups are made", Args: between(1, 1),
+		Use: "set [REPOSITORY]", Short: "Say where and when backups are made", Args: between(0, 1),
 		Long: `Opens a repository, or creates it: a /directory that all servers share,
-sftp://user@host/directory or s3://bucket/prefix. For the repository that is set
-already, absent flags keep their values.`,
-		Example: `  ten backup set /mnt/backups --key-file backup.key --keep "7d 4w 12m"`,
+sftp://user@host/directory or s3://bucket/prefix. What you leave out keeps its
+value, but another repository needs its own credentials.`,
+		Example: `  ten backup set /mnt/backups --key-file ~/backup.key --keep "7d 4w 12m"
+  ten backup set --schedule @daily`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			b.To = args[0]
+			if b.To = strings.Join(args, ""); len(args) > 0 && !path.IsAbs(b.To) && !strings.ContainsAny(b.To, ":@") {
+				return refused(cmd, &api.FieldError{Field: "REPOSITORY", Got: b.To, Want: "a full path on the servers, like /mnt/backups, or a URL"})
+			}
 			plan, err := b.Plan()
 			if err != nil {
 				return err
@@ -106,6 +115,7 @@ already, absent flags keep their values.`,
 			if err != nil {
 				return err
 			}
+			defer a.noteBackups(cmd.Context())
 			return a.printResult(set, "backups go to %s; schedule %s, keep %s", set.To, set.Schedule, set.Keep)
 		},
 	}
@@ -123,14 +133,33 @@ already, absent flags keep their values.`,
 	return cmd
 }
 
+// noteBackups says what the repository holds. A mistyped place would otherwise look like the old one.
+func (a *app) noteBackups(ctx context.Context) {
+	if a.json {
+		return
+	}
+	switch all, err := fetchWith(ctx, a, "listing backups", waitTime, (*client.Client).Backups, ""); {
+	case err != nil:
+		a.tell("warning", err.Error())
+	case len(all) == 0:
+		a.note("the repository is empty: 'ten backup' makes the first backup now")
+	default:
+		a.note("the repository has %s, the oldest of %s", counted(len(all), "backup"), a.clockTime(all[0].Time))
+	}
+}
+
 // changeBackupPlan keeps what p leaves out. A forgotten --keep must not remove old backups.
 func changeBackupPlan(c *client.Client, ctx context.Context, p api.BackupPlan) (*api.BackupPlan, error) { //nolint:revive // the order of a method
 	have, err := c.BackupPlan(client.Consistent(ctx))
 	if code := api.CodeOf(err); err != nil && code != api.CodeNotFound && code != api.CodeConflict {
 		return nil, err
 	}
-	if err == nil && have.To == p.To {
-		p.Schedule, p.Keep = cmp.Or(p.Schedule, have.Schedule), cmp.Or(p.Keep, have.Keep)
+	if err != nil {
+		return c.PutBackupPlan(ctx, &p, nil)
+	}
+	p.Schedule, p.Keep = cmp.Or(p.Schedule, have.Schedule), cmp.Or(p.Keep, have.Keep)
+	if p.To == "" || path.Clean(p.To) == path.Clean(have.To) {
+		p.To = have.To
 		p.Endpoint, p.Region, p.HostKey = cmp.Or(p.Endpoint, have.Endpoint), cmp.Or(p.Region, have.Region), cmp.Or(p.HostKey, have.HostKey)
 	}
 	return c.PutBackupPlan(ctx, &p, nil)
@@ -148,16 +177,19 @@ func (a *app) backupStatusCommand() *cobra.Command {
 			if a.json {
 				return a.printJSON(p)
 			}
-			s := p.Status
-			text := fmt.Sprintf("repository  %s\nschedule    %s\nkeep        %s\ncomplete    %s\nnext        %s\n",
-				cleanText(p.To), cleanText(p.Schedule), cleanText(p.Keep), a.clockTime(s.CompleteAt), a.clockTime(s.NextAt))
+			s, restoring := p.Status, ""
 			if s.Restoring > 0 {
-				text += "restoring   " + counted(s.Restoring, "instance") + "\n"
+				restoring = counted(s.Restoring, "instance")
 			}
-			if s.Problem != "" {
-				text += "problem     " + cleanText(s.Problem) + "\n"
-			}
-			return a.printf("%s", text)
+			return a.printPairs(len("repository "), [][2]string{
+				{"repository", p.To},
+				{"schedule", p.Schedule},
+				{"keep", p.Keep},
+				{"complete", a.clockTime(s.CompleteAt)},
+				{"next", a.clockTime(s.NextAt)},
+				{"restoring", restoring},
+				{"problem", s.Problem},
+			})
 		},
 	}
 }
@@ -172,7 +204,11 @@ func (a *app) backupListCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printRows(a, all, "no backups; 'ten backup' makes one", func(all []*api.Backup) *table {
+			none := "no backups; 'ten backup' makes one"
+			if len(args) > 0 {
+				none = "no backup has data of " + args[0] + "; 'ten storage ls' lists the instances and their backups"
+			}
+			return printRows(a, all, none, func(all []*api.Backup) *table {
 				t := &table{columns: []column{{title: "TIME"}, {title: "AGE", right: true}, {title: "DATA"}}}
 				for _, b := range all {
 					data := "incomplete"

@@ -9,6 +9,7 @@ import (
 
 // routeStorage answers what is about disks. notes:dave has stored nothing.
 func (f *fakeServer) routeStorage(mux *http.ServeMux) {
+	routeBackups(mux)
 	leftovers := []api.Leftover{
 		{Node: "n2", Path: "notes/alice", Reason: "its instance goes on without it on node n1", Size: 2 * api.GiB, ChangedAt: noon, Instance: "notes:alice", Precious: true},
 		{Node: "n1", Path: "notes/bob.outdated", Reason: "data from before it went on with others", Size: api.MiB, ChangedAt: noon, Instance: "notes:bob", Precious: true},
@@ -22,6 +23,8 @@ func (f *fakeServer) routeStorage(mux *http.ServeMux) {
 			{Service: "notes", ID: "alice", Path: "/data/notes/alice", Used: 900 * api.MiB, Quota: api.GiB, Enforced: api.QuotaByProject, Persist: true},
 			{Service: "notes", ID: "bob", Path: "/data/notes/bob", Used: 5000, Quota: api.GiB, Persist: true},
 			{Service: "web", ID: "x", Path: "/data/web/x"},
+			{Service: "wiki", ID: "lost", Persist: true, Unmeasured: true, Backup: &api.StorageBackup{TakenAt: noon.AddDate(0, 0, -3)}},
+			{Service: "wiki", ID: "new", Path: "/data/wiki/new", Used: 1, Persist: true, Backup: &api.StorageBackup{}},
 		})
 	})
 	mux.HandleFunc("GET /api/storage/leftovers", func(w http.ResponseWriter, _ *http.Request) { answer(w, leftovers) })
@@ -82,4 +85,18 @@ func (f *fakeServer) routeStorage(mux *http.ServeMux) {
 	}
 	mux.HandleFunc("POST /api/instances/{ref}/snapshots/{name}/restore", done)
 	mux.HandleFunc("DELETE /api/instances/{ref}/snapshots/{name}", done)
+}
+
+// routeBackups answers for a cluster whose repository is empty.
+func routeBackups(mux *http.ServeMux) {
+	mux.HandleFunc("GET /api/backups", func(w http.ResponseWriter, _ *http.Request) { answer(w, []api.Backup{}) })
+	mux.HandleFunc("GET /api/backup", func(w http.ResponseWriter, _ *http.Request) {
+		answer(w, api.BackupPlan{To: "/vault", Schedule: "manual", Keep: "90d"})
+	})
+	mux.HandleFunc("PUT /api/backup", func(w http.ResponseWriter, r *http.Request) {
+		var p api.BackupPlan
+		_ = json.NewDecoder(r.Body).Decode(&p)
+		p.SetDefaults()
+		answer(w, p)
+	})
 }

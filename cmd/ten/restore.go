@@ -25,7 +25,7 @@ data are set aside, and 'ten storage adopt' takes them back.
 Without an instance it restores the state and all data. A new cluster needs
 'ten backup set' first. Instances that get requests are restored first. The
 restore goes on if you interrupt the wait.`,
-		Example:           "  ten restore notes:alice --at 2026-12-01T12:00\n  ten restore notes:alice --at 24h\n  ten restore",
+		Example:           "  ten restore notes:alice --at 2026-12-01T12:00\n  ten restore notes:alice --at yesterday\n  ten restore notes:alice --at 3d\n  ten restore",
 		ValidArgsFunction: complete(1, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if cmd.Flags().Changed("at") {
@@ -47,27 +47,7 @@ restore goes on if you interrupt the wait.`,
 	cmd.Flags().BoolVar(&req.Force, "force", false, "restore everything although the cluster has instances")
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "only say which backup would be restored")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
-	return cmd
-}
-
-// parseAt returns the end of the day, minute or second that the text names. So 12:00 finds the
-// backup that began a moment after noon.
-func parseAt(text string, now time.Time, zone *time.Location) (time.Time, error) {
-	if t, err := time.ParseInLocation(time.DateOnly, text, zone); err == nil {
-		return t.AddDate(0, 0, 1).Add(-1), nil
-	}
-	for layout, unit := range map[string]time.Duration{"2006-01-02T15:04": time.Minute, secondLayout: time.Second, time.RFC3339: time.Second} {
-		if t, err := time.ParseInLocation(layout, strings.Replace(text, " ", "T", 1), zone); err == nil {
-			if strings.Contains(text, ".") {
-				return t, nil
-			}
-			return t.Add(unit - 1), nil
-		}
-	}
-	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
-		return now.Add(-age), nil
-	}
-	return time.Time{}, &api.FieldError{Field: "--at", Got: text, Want: "a time like 2026-12-01T12:00, a day like 2026-12-01, or an age like 24h"}
+	return withBackupHint(cmd)
 }
 
 func (a *app) restoreBackup(cmd *cobra.Command, req api.RestoreRequest, yes bool) error {

@@ -24,10 +24,11 @@ them. 'ten storage gc' and 'ten rm --data' remove them.`,
 
 func (a *app) storageListCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls [SERVICE]", Aliases: []string{"list"}, Short: "List what instances use of their quotas", Args: between(0, 1),
+		Use: "ls [SERVICE[:ID]]", Aliases: []string{"list"}, Short: "List each instance's size, replicas and newest backup", Args: between(0, 1),
 		Long: `Lists the size of each instance's data directory. ENFORCED names what refuses
 writes beyond the quota: a project quota of the file system, or a disk image. A
-soft quota is only measured.`,
+soft quota is only measured. REPLICAS and BACKUP say how old the newest copies
+are. USED is ? if the instance's server does not answer.`,
 		Example:           "  ten storage ls\n  ten storage ls notes",
 		ValidArgsFunction: complete(1, a.serviceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -35,13 +36,34 @@ soft quota is only measured.`,
 			if err != nil {
 				return err
 			}
-			all = slices.DeleteFunc(all, func(s *api.Storage) bool { return len(args) > 0 && s.Service != args[0] })
-			return printRows(a, all, "no instances", storageTable)
+			all = slices.DeleteFunc(all, func(s *api.Storage) bool { return !selects(args, s.Service+":"+s.ID) })
+			if n := slices.IndexFunc(all, func(s *api.Storage) bool { return s.Backup != nil && s.Backup.Problem != "" }); n >= 0 && !a.json {
+				a.tell("warning", "the backups are unknown: "+all[n].Backup.Problem)
+			}
+			return printRows(a, all, "no instances", a.storageTable)
 		},
 	}
 }
 
-func storageTable(all []*api.Storage) *table {
+// selects reports whether an optional argument, SERVICE or SERVICE:ID, includes the instance.
+func selects(args []string, instance string) bool {
+	return len(args) == 0 || instance == args[0] || strings.HasPrefix(instance, args[0]+":")
+}
+
+func (a *app) backupCell(b *api.StorageBackup) string {
+	switch {
+	case b == nil:
+		return ""
+	case b.Problem != "":
+		return "?"
+	case b.TakenAt.IsZero():
+		return "none"
+	default:
+		return ago(a.now().Sub(b.TakenAt)) + " old"
+	}
+}
+
+func (a *app) storageTable(all []*api.Storage) *table {
 	t := &table{columns: []column{
 		{title: "INSTANCE", min: 12},
 		{title: "USED", right: true},
@@ -54,6 +76,7 @@ func storageTable(all []*api.Storage) *table {
 		}},
 		{title: "ENFORCED", drop: 2, optional: true},
 		{title: "REPLICAS", optional: true},
+		{title: "BACKUP", optional: true},
 		{title: "PERSIST", drop: 1},
 		{title: "PATH", min: 12, drop: 3},
 	}}
@@ -65,12 +88,16 @@ func storageTable(all []*api.Storage) *table {
 				enforced = string(s.Enforced)
 			}
 		}
+		used := roughly(s.Used)
+		if s.Unmeasured {
+			used, share, enforced = "?", "", ""
+		}
 		persist := "yes"
 		if !s.Persist {
 			persist = "no"
 		}
 		name := api.Ref{Service: s.Service, ID: s.ID}.String()
-		t.rows = append(t.rows, []string{name, roughly(s.Used), quota, share, enforced, replicasCell(s), persist, s.Path})
+		t.rows = append(t.rows, []string{name, used, quota, share, enforced, replicasCell(s), a.backupCell(s.Backup), persist, s.Path})
 	}
 	return t
 }
@@ -107,9 +134,7 @@ the instance.`,
 			if err != nil {
 				return err
 			}
-			found = slices.DeleteFunc(found, func(l *api.Leftover) bool {
-				return len(args) > 0 && l.Instance != args[0] && !strings.HasPrefix(l.Instance, args[0]+":")
-			})
+			found = slices.DeleteFunc(found, func(l *api.Leftover) bool { return !selects(args, l.Instance) })
 			if a.json && (dry || len(found) == 0) {
 				return printList(a, found)
 			}

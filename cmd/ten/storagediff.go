@@ -1,10 +1,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +11,7 @@ import (
 )
 
 func (a *app) storageDiffCommand() *cobra.Command {
-	var from, path string
+	var which leftoverChoice
 	cmd := &cobra.Command{
 		Use: "diff SERVICE:ID", Short: "Compare an instance's data with a leftover of it",
 		Long: `Lists the files that differ between an instance's present data and a leftover
@@ -23,38 +20,16 @@ owners don't. The instance keeps running.`,
 		Example:           "  ten storage diff notes:alice\n  ten storage diff notes:alice --from n2",
 		Args:              between(1, 1),
 		ValidArgsFunction: complete(1, a.instanceNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ref, err := api.ParseRef(args[0])
-			if err != nil {
-				return refused(cmd, err)
-			}
-			found, names, err := a.leftovers(cmd.Context())
+		RunE: onInstance(func(cmd *cobra.Command, ref api.Ref, _ []string) error {
+			l, node, err := a.chooseLeftover(cmd, ref, which)
 			if err != nil {
 				return err
 			}
-			found = slices.DeleteFunc(found, func(l *api.Leftover) bool {
-				return l.Instance != ref.String() || !adoptableAt(l, names, from, path)
-			})
-			switch {
-			case len(found) == 0:
-				return api.Errorf(api.CodeNotFound, "no data of %s lie elsewhere, on the servers that can be reached", ref)
-			case len(found) == 1:
-				return a.diffData(cmd.Context(), ref, found[0], cmp.Or(names[found[0].Node], found[0].Node))
-			case !a.json:
-				err = a.printTable(a.adoptableTable(found, names))
-			}
-			return cmp.Or(err, refused(cmd, errors.New("there are several: say which by --from or --path")))
-		},
+			return a.diffData(cmd.Context(), ref, l, node)
+		}),
 	}
-	cmd.Flags().StringVar(&from, "from", "", "the leftover on this `server`")
-	cmd.Flags().StringVar(&path, "path", "", "the leftover at this `path`, as listed")
-	must(cmd.RegisterFlagCompletionFunc("from", completeFlag(a.nodeNames)))
+	a.leftoverFlags(cmd, &which)
 	return cmd
-}
-
-// adoptableAt reports whether a leftover can be adopted, and matches --from and --path.
-func adoptableAt(l *api.Leftover, names map[string]string, from, path string) bool {
-	return l.Adoptable() && (from == "" || l.Node == from || names[l.Node] == from) && (path == "" || l.Path == path)
 }
 
 func (a *app) diffData(ctx context.Context, ref api.Ref, l *api.Leftover, node string) error {

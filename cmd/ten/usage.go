@@ -93,7 +93,8 @@ func didYouMean(parent *cobra.Command, name string) string {
 	return "; did you mean " + strings.Join(near, " or ") + "?"
 }
 
-// otherWords are the names that other tools have for these commands.
+// otherWords are the names that other tools have for these commands. The whole command lines
+// are for words after 'ten backup'.
 var otherWords = map[string][]string{
 	"ps":      {"instances", "top"},
 	"health":  {"check"},
@@ -104,11 +105,21 @@ var otherWords = map[string][]string{
 	"service": {"apply", "define"},
 	"install": {"enable", "setup"},
 	"config":  {"validate", "show"},
+
+	"ten backup":        {"now", "create", "run", "start"},
+	"ten backup set":    {"init", "setup", "enable"},
+	"ten backup status": {"check", "verify"},
+	"ten restore":       {"restore"},
 }
 
 // sameMeaning returns the subcommands that other tools call by this name.
 func sameMeaning(parent *cobra.Command, name string) []string {
 	if parent.HasParent() {
+		for line, words := range otherWords {
+			if parent.Name() == "backup" && strings.HasPrefix(line, "ten ") && slices.Contains(words, name) {
+				return []string{line}
+			}
+		}
 		return nil
 	}
 	var out []string

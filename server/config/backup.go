@@ -1,6 +1,7 @@
 package config
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -57,13 +58,17 @@ func (b *Backup) Plan() (api.BackupPlan, error) {
 	p := api.BackupPlan{To: b.To, Schedule: b.Schedule, Keep: b.Keep, Endpoint: b.Endpoint, Region: b.Region, HostKey: b.HostKey}
 	s := &p.Secrets
 	secrets := []*string{&s.Key, &s.AccessKey, &s.SecretKey, &s.Password, &s.PrivateKey} // in the order of files
+	kinds := []string{"key", "access key", "secret key", "password", "private key"}
 	for i, name := range b.files() {
 		if *name == "" {
 			continue
 		}
 		content, err := os.ReadFile(*name)
+		if e, ok := errors.AsType[*os.PathError](err); ok { // its path may be the secret itself, given by mistake
+			err = e.Err
+		}
 		if err != nil {
-			return api.BackupPlan{}, fmt.Errorf("read a secret for backups: %w", err)
+			return api.BackupPlan{}, fmt.Errorf("read the file with the %s for backups: %w", kinds[i], err)
 		}
 		if *secrets[i] = strings.TrimRight(typed.Decode(content), "\r\n"); *secrets[i] == "" {
 			return api.BackupPlan{}, fmt.Errorf("read a secret for backups: %s is empty", *name)

@@ -77,6 +77,7 @@ func (s *Starter) service() string {
 		explain("idle_timeout", 300, "seconds until it sleeps; a request wakes it")
 	}
 	explain("spawn_on_request", false, "true: a request for a new id creates it")
+	explain("storage_replicas", 0, "1: a copy on another server; see also 'ten backup'")
 	header(&b, []string{"instances"})
 	assign(&b, name, []string{"one"})
 	return b.String()

@@ -84,7 +84,7 @@ func TestIn(t *testing.T) {
 	for _, tt := range projects {
 		app := tt.files.app()
 		text := string(app.Text())
-		if app.Command != tt.command || !strings.Contains(fmt.Sprint(text, app.First), tt.more) || strings.Count(text, "\n") > 12 {
+		if app.Command != tt.command || !strings.Contains(fmt.Sprint(text, app.First), tt.more) || strings.Count(text, "\n") > 13 {
 			t.Errorf("%v: got\n%s%q\nwant a short file with %s and %s", tt.files, text, app.First, tt.command, tt.more)
 		}
 		if _, _, err := config.Parse([]byte(text), "/srv"); err != nil {
