@@ -18,12 +18,12 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/replica"
 )
 
-// TestMain stands in for `age -d -i KEY FILE` on machines that lack the command.
+// TestMain stands in for `age -d -i - FILE` on machines that lack the command.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "age" {
 		os.Exit(m.Run())
 	}
-	keys := must(age.ParseIdentities(must(os.Open(os.Args[3]))))
+	keys := must(age.ParseIdentities(os.Stdin))
 	must(io.Copy(os.Stdout, must(age.Decrypt(must(os.Open(os.Args[4])), keys...))))
 }
 
@@ -56,7 +56,7 @@ func TestScriptOfTheManual(t *testing.T) {
 		data.WriteFile("db", db, 0o640), data.Link("db", "hard"), data.Symlink("no where", "soft"),
 		data.Mkdir("a b", 0o750), data.WriteFile("a b/%41\n\r\xffé", []byte("odd"), 0o700), data.WriteFile("empty", nil, 0o600),
 		data.WriteFile("sparse", []byte("x"), 0o600), os.Truncate(data.Name()+"/sparse", 100_000),
-		os.WriteFile(work+"/key", []byte("# mine\n"+r.identity.String()+"\n"), 0o600), os.Symlink(must(os.Executable()), work+"/age"),
+		os.WriteFile(work+"/key", []byte("\ufeff# mine\r\n "+r.identity.String()+"\r\n"), 0o600), os.Symlink(must(os.Executable()), work+"/age"),
 	), nil)
 	for i := range 1000 { // the manifest gets several parts
 		is(t, data.Symlink(strings.Repeat(" ", 400), fmt.Sprint("a b/", i)), nil)
