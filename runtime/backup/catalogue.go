@@ -48,6 +48,8 @@ type Catalogue struct {
 	Instances []Entry     `json:"instances,omitempty"`
 	// Missing names the instances that could not be saved. They may have an older Entry.
 	Missing []string `json:"missing,omitempty"`
+	// Repair says that damage was found, so the next backup must overwrite the chunks that it sends.
+	Repair bool `json:"repair,omitempty"`
 }
 
 // Entry is the picture of one instance.
@@ -87,6 +89,16 @@ func (c *Catalogue) unpack(packed []byte) error {
 
 // List returns the backups, oldest first.
 func (r *Repository) List(ctx context.Context) ([]Backup, error) {
+	backups, err := r.list(ctx)
+	if err == nil && len(backups) == 0 { // a directory that is not mounted is empty too
+		if err := r.verify(ctx); err != nil {
+			return nil, fmt.Errorf("list the backups in %s: %w", r.url, err)
+		}
+	}
+	return backups, err
+}
+
+func (r *Repository) list(ctx context.Context) ([]Backup, error) {
 	var backups []Backup
 	err := r.storage.list(ctx, backupsDir, func(o object) {
 		name, lacks := strings.CutSuffix(path.Base(o.name), incomplete)
@@ -107,7 +119,9 @@ func (r *Repository) Read(ctx context.Context, b Backup) (*Catalogue, error) {
 	var c Catalogue
 	packed, err := r.read(ctx, b.object(), maxCatalogue)
 	if err == nil {
-		err = c.unpack(packed)
+		if err = c.unpack(packed); err != nil {
+			err = fmt.Errorf("%w: %w", errUnreadable, err)
+		}
 	}
 	if err == nil && c.backup().object() != b.object() {
 		err = fmt.Errorf("%w: it was written as %s", errUnreadable, c.backup().object())

@@ -19,10 +19,7 @@ func (d directory) prepare(_ context.Context, dir string) error {
 	return os.MkdirAll(d.path(dir), 0o700)
 }
 
-func (d directory) put(ctx context.Context, name string, content []byte) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
+func (d directory) put(_ context.Context, name string, content []byte) error {
 	file := d.path(name)
 	err := os.Mkdir(filepath.Dir(file), 0o700)
 	if err == nil {
@@ -34,10 +31,7 @@ func (d directory) put(ctx context.Context, name string, content []byte) error {
 	return durable.WriteFile(file, content, 0o600)
 }
 
-func (d directory) get(ctx context.Context, name string, limit int64) ([]byte, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
+func (d directory) get(_ context.Context, name string, limit int64) ([]byte, error) {
 	f, err := os.Open(d.path(name))
 	if err != nil {
 		return nil, err
@@ -50,15 +44,15 @@ func (d directory) get(ctx context.Context, name string, limit int64) ([]byte, e
 	return readObject(f, info.Size(), limit)
 }
 
-func (d directory) stat(_ context.Context, name string) error {
-	_, err := os.Stat(d.path(name))
-	return err
+func (d directory) stat(_ context.Context, name string) (int64, error) {
+	info, err := os.Stat(d.path(name))
+	if err != nil {
+		return 0, err
+	}
+	return info.Size(), nil
 }
 
-func (d directory) remove(ctx context.Context, name string) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
+func (d directory) remove(_ context.Context, name string) error {
 	return os.Remove(d.path(name))
 }
 

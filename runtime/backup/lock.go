@@ -130,7 +130,7 @@ func (l *Lock) trusted() bool {
 
 // confirm fails unless the lock has been held without a gap.
 func (l *Lock) confirm(ctx context.Context) error {
-	err := l.repository.storage.stat(ctx, l.name)
+	_, err := l.repository.storage.stat(ctx, l.name)
 	if errors.Is(err, fs.ErrNotExist) || !l.trusted() {
 		return errLockLost
 	}

@@ -77,7 +77,8 @@ func expand(ctx context.Context, parts []part, visit func(part, []chunks.ID, err
 	return group.Wait()
 }
 
-func isDamage(err error) bool {
+// IsDamage tells a lost or damaged object from a storage that fails for now.
+func IsDamage(err error) bool {
 	return errors.Is(err, chunks.ErrMissing) || errors.Is(err, chunks.ErrDamaged) || errors.Is(err, errUnreadable)
 }
 
@@ -100,7 +101,7 @@ func (r *Repository) Prune(ctx context.Context, of Contents) (_ Pruned, err erro
 	}
 	needed, seen := map[tag]bool{}, map[chunks.ID]bool{}
 	for _, b := range backups {
-		if err := r.mark(ctx, b, of, needed, seen); isDamage(err) {
+		if err := r.mark(ctx, b, of, needed, seen); IsDamage(err) {
 			return Pruned{}, fmt.Errorf("%w; no space is freed until you repair that or delete %s", err, b.object())
 		} else if err != nil {
 			return Pruned{}, err
@@ -178,7 +179,7 @@ func (r *Repository) Check(ctx context.Context, c *Catalogue, of Contents) (dama
 	})
 	if err == nil {
 		err = expand(ctx, c.parts(of), func(p part, ids []chunks.ID, err error) error {
-			if isDamage(err) || err == nil && slices.ContainsFunc(ids, lacks) {
+			if IsDamage(err) || err == nil && slices.ContainsFunc(ids, lacks) {
 				damaged = append(damaged, p.name)
 				return nil
 			}

@@ -85,7 +85,7 @@ func open(ctx context.Context, t Target, key string, first func(*Repository, con
 	if err != nil {
 		return nil, err
 	}
-	r := &Repository{storage: s, url: t.URL, identity: identity, nameKey: []byte(identity.String())}
+	r := &Repository{storage: watch(s, t.URL), url: t.URL, identity: identity, nameKey: []byte(identity.String())}
 	if err := first(r, ctx); err != nil {
 		s.close()
 		return nil, fmt.Errorf("open %s: %w", t.URL, err)
@@ -118,7 +118,7 @@ func (r *Repository) create(ctx context.Context) error {
 		return err
 	}
 	// A repository that has only lost its marker must keep its key.
-	backups, err := r.List(ctx)
+	backups, err := r.list(ctx)
 	if len(backups) > 0 {
 		_, err = r.Read(ctx, backups[len(backups)-1])
 	}
@@ -144,18 +144,24 @@ func (r *Repository) Close() error {
 }
 
 func (r *Repository) write(ctx context.Context, name string, content []byte) error {
-	sealed := bytes.NewBuffer(make([]byte, 0, len(content)+envelope))
-	w, err := age.Encrypt(sealed, r.identity.Recipient())
+	sealed, err := r.seal(content)
 	if err != nil {
 		return err
 	}
+	return r.storage.put(ctx, name, sealed)
+}
+
+func (r *Repository) seal(content []byte) ([]byte, error) {
+	sealed := bytes.NewBuffer(make([]byte, 0, len(content)+envelope))
+	w, err := age.Encrypt(sealed, r.identity.Recipient())
+	if err != nil {
+		return nil, err
+	}
 	if _, err := w.Write(content); err != nil {
-		return err
+		return nil, err
 	}
-	if err := w.Close(); err != nil {
-		return err
-	}
-	return r.storage.put(ctx, name, sealed.Bytes())
+	err = w.Close()
+	return sealed.Bytes(), err
 }
 
 func (r *Repository) read(ctx context.Context, name string, limit int64) ([]byte, error) {
@@ -217,9 +223,20 @@ func (r *Repository) Get(ctx context.Context, id chunks.ID) ([]byte, error) {
 
 // Has reports whether a chunk is there, without reading it.
 func (r *Repository) Has(ctx context.Context, id chunks.ID) (bool, error) {
-	err := r.storage.stat(ctx, chunkName(r.keyed(id)))
+	_, err := r.storage.stat(ctx, chunkName(r.keyed(id)))
 	if unlessMissing(err) != nil {
 		return false, fmt.Errorf("look for a chunk in %s: %w", r.url, err)
 	}
 	return err == nil, nil
+}
+
+// hasWhole reports whether a chunk is there at its full length. Some storages keep the beginning of
+// an interrupted write.
+func (r *Repository) hasWhole(ctx context.Context, c chunks.Chunk) bool {
+	size, err := r.storage.stat(ctx, chunkName(r.keyed(c.ID)))
+	if err != nil {
+		return false
+	}
+	sealed, err := r.seal(c.Packed)
+	return err == nil && size == int64(len(sealed))
 }

@@ -153,7 +153,7 @@ func TestSFTPLogin(t *testing.T) {
 	refused(t, target, "another host key")
 	target.HostKey = ssh.FingerprintSHA256(preferred)
 	r := create(t, target)
-	r.storage.(*sftpHost).current.conn.Close()
+	r.storage.(*watched).storage.(*sftpHost).current.conn.Close()
 	save(t, r, 1, "after a broken connection")
 }
 

@@ -81,6 +81,8 @@ func newBucket(t Target, u *url.URL) (storage, error) {
 func (b *bucket) explain(err error) error {
 	answer, ok := errors.AsType[minio.ErrorResponse](err)
 	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return errSilent
 	case !ok:
 		return err
 	case answer.Code == minio.NoSuchKey:
@@ -98,8 +100,6 @@ func (b *bucket) explain(err error) error {
 func (*bucket) prepare(context.Context, string) error { return nil }
 
 func (b *bucket) put(ctx context.Context, name string, content []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	// The option only turns off the streamed signature, which some providers lack. The sum is signed.
 	sum := sha256.Sum256(content)
 	_, err := b.core.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)),
@@ -108,8 +108,6 @@ func (b *bucket) put(ctx context.Context, name string, content []byte) error {
 }
 
 func (b *bucket) get(ctx context.Context, name string, limit int64) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	for attempt := 1; ; attempt++ { // the library does not repeat a request whose answer breaks off
 		body, info, _, err := b.core.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 		if err != nil {
@@ -123,32 +121,23 @@ func (b *bucket) get(ctx context.Context, name string, limit int64) ([]byte, err
 	}
 }
 
-func (b *bucket) stat(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	_, err := b.core.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
-	return b.explain(err)
+func (b *bucket) stat(ctx context.Context, name string) (size int64, err error) {
+	info, err := b.core.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{})
+	return info.Size, b.explain(err)
 }
 
 func (b *bucket) remove(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	return b.explain(b.core.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 }
 
 func (b *bucket) list(ctx context.Context, dir string, visit func(object)) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	silence := time.AfterFunc(callTimeout, func() { cancel(context.DeadlineExceeded) })
-	defer silence.Stop()
 	for o := range b.core.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + dir + "/", Recursive: true}) {
 		if o.Err != nil {
 			return b.explain(o.Err)
 		}
 		visit(object{strings.TrimPrefix(o.Key, b.prefix), o.Size, o.LastModified})
-		silence.Reset(callTimeout)
 	}
-	return context.Cause(ctx) // the library ends a cancelled listing without an error
+	return ctx.Err() // the library ends a cancelled listing without an error
 }
 
 func (b *bucket) close() { b.transport.CloseIdleConnections() }

@@ -69,7 +69,9 @@ func (h *sftpHost) connect(ctx context.Context, broken *session) (_ *session, er
 		}
 		h.current.close()
 	}
-	h.current, err = h.dial(ctx)
+	if h.current, err = h.dial(ctx); errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		err = errSilent
+	}
 	return h.current, err
 }
 
@@ -95,8 +97,6 @@ func (h *sftpHost) dial(ctx context.Context) (*session, error) {
 
 // call runs f, and again on a new connection if the server gave no answer.
 func (h *sftpHost) call(ctx context.Context, f func(*sftp.Client) error) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	var s *session
 	for range sftpAttempts {
 		if s, err = h.connect(ctx, s); err != nil {
@@ -185,11 +185,15 @@ func (h *sftpHost) get(ctx context.Context, name string, limit int64) (content [
 	return content, err
 }
 
-func (h *sftpHost) stat(ctx context.Context, name string) error {
-	return h.call(ctx, func(c *sftp.Client) error {
-		_, err := c.Stat(path.Join(h.root, name))
+func (h *sftpHost) stat(ctx context.Context, name string) (size int64, err error) {
+	err = h.call(ctx, func(c *sftp.Client) error {
+		info, err := c.Stat(path.Join(h.root, name))
+		if err == nil {
+			size = info.Size()
+		}
 		return err
 	})
+	return size, err
 }
 
 func (h *sftpHost) remove(ctx context.Context, name string) error {

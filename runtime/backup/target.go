@@ -14,7 +14,6 @@ import (
 
 const (
 	dialTimeout = 15 * time.Second
-	callTimeout = 5 * time.Minute // for one object
 	hidden      = "(hidden)"
 	wantURL     = "/directory, sftp://user@host/directory or s3://bucket/prefix, without password or query"
 
@@ -52,7 +51,7 @@ type storage interface {
 	put(ctx context.Context, name string, content []byte) error
 	// get, stat and remove report a missing object with fs.ErrNotExist. remove may also succeed.
 	get(ctx context.Context, name string, limit int64) ([]byte, error)
-	stat(ctx context.Context, name string) error
+	stat(ctx context.Context, name string) (size int64, err error)
 	remove(ctx context.Context, name string) error
 	// list visits every object below dir, or fails. A missing directory is empty.
 	list(ctx context.Context, dir string, visit func(object)) error

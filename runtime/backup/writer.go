@@ -12,10 +12,16 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/chunks"
 )
 
-const uploads = 4
+const (
+	uploads   = 4
+	askBefore = 128 << 10 // sending a smaller chunk costs little more than asking for it
+)
 
 // Writer uploads several chunks at once. They are stored only when Close has returned nil.
 type Writer struct {
+	// Resume skips large chunks that the repository has. It thus repairs no damage inside them.
+	Resume bool
+
 	repository *Repository
 	ctx        context.Context // ends with the first failure
 	group      *errgroup.Group
@@ -39,6 +45,9 @@ func (w *Writer) Put(ctx context.Context, c chunks.Chunk) error {
 
 func (w *Writer) start(c chunks.Chunk) error {
 	w.group.Go(func() error {
+		if w.Resume && len(c.Packed) >= askBefore && w.repository.hasWhole(w.ctx, c) {
+			return nil
+		}
 		err := w.repository.Put(w.ctx, c)
 		if err == nil {
 			w.sent.Add(int64(len(c.Packed)))
