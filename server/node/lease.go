@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/runtime/agent"
@@ -133,7 +134,8 @@ func (l *lease) acquire(ctx context.Context) {
 func (l *lease) run(ctx context.Context, changed func()) {
 	held := l.held()
 	for {
-		if l.needed() {
+		needed := l.needed()
+		if needed {
 			l.renew(ctx)
 		} else {
 			l.restGuard()
@@ -146,21 +148,40 @@ func (l *lease) run(ctx context.Context, changed func()) {
 		if held {
 			wait = min(wait, l.left()) // to notice its end at once
 		}
-		if !within.Pause(ctx, max(wait, 10*time.Millisecond)) {
+		if wait = max(wait, 10*time.Millisecond); needed {
+			within.Pause(ctx, wait)
+		} else {
+			l.awaitNeed(ctx, wait)
+		}
+		if ctx.Err() != nil {
 			return
 		}
 	}
 }
 
+// awaitNeed pauses until a service needs a lease, for d at most. Its instances refuse requests until
+// the node has one.
+func (l *lease) awaitNeed(ctx context.Context, d time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	for v := l.node.View(); ctx.Err() == nil && !anyLeased(v); v = l.node.View() {
+		select {
+		case <-v.Changed():
+		case <-ctx.Done():
+		}
+	}
+}
+
 // needed reports whether anything here must not run without a lease.
-func (l *lease) needed() bool {
-	v := l.node.View()
+func (l *lease) needed() bool { return anyLeased(l.node.View()) || l.fences() }
+
+func anyLeased(v *state.View) bool {
 	for s := range v.Services() {
 		if s.Disconnect() == api.DisconnectStop {
 			return true
 		}
 	}
-	return l.fences()
+	return false
 }
 
 func (l *lease) renew(ctx context.Context) {

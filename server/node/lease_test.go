@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/server/peering"
@@ -48,6 +49,22 @@ func TestLeaseNeedsTheState(t *testing.T) {
 		l.renew(t.Context())
 		if time.Sleep(time.Nanosecond); l.held() {
 			t.Error("it has not ended")
+		}
+	})
+}
+
+func TestLeaseIsTakenAsSoonAsItIsNeeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, booted := grantingNode{heldState: moved(t)}, time.Now()
+		l := newLease(&node, &peering.Cluster{State: &node, Here: peering.Config{Node: leasing{}}}, slog.New(slog.DiscardHandler))
+		l.now, l.fences = func() time.Duration { return time.Since(booted) }, func() bool { return false }
+		go l.run(t.Context(), func() {})
+		synctest.Wait()
+		svc := api.Service{Name: "single", Command: "app", OnDisconnect: api.DisconnectStop}
+		svc.SetDefaults()
+		node.apply(t, state.Command{PutService: &state.PutService{Service: svc}})
+		if synctest.Wait(); !l.held() {
+			t.Error("the node has no lease")
 		}
 	})
 }
