@@ -62,7 +62,7 @@ func TestBackup(t *testing.T) {
 		return resource.TestStep{Config: c.HCL("resource \"ten_backup\" \"a\" {\n%s\n}", body), ExpectError: regexp.MustCompile(want)}
 	}
 	acctest.Run(t,
-		refused("to = \"sftp://u:p@127.0.0.1/d\"\nkeep = \"7\\td\"\nschedule = \"often\"", `(?s)(Invalid (to|keep|schedule).*){3}`),
+		refused("to = \"sftp://u:p@127.0.0.1/d\"\nkeep = \"7\\td\"\nschedule = \"often\"", `(?s)(Invalid (to|keep|schedule|host_key).*){4}`),
 		refused(fmt.Sprintf("to = %q", t.TempDir()), "Missing key_wo"),
 		step("a", 1), step("a", 2), step("b", 2),
 	)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"strings"
 
 	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
 	"github.com/hashicorp/terraform-plugin-framework-validators/stringvalidator"
@@ -82,7 +83,7 @@ func New() resource.Resource {
 		},
 		Revision: func(p *api.BackupPlan) uint64 { return p.Revision },
 		Same:     func(a, b *api.BackupPlan) bool { return settings(*a) == settings(*b) },
-		Validate: validate, Claim: claim, Secrets: secrets, Plan: plan,
+		Validate: validate, Claim: claim, Secrets: secrets, Plan: plan, Track: warnOfProblem,
 	})
 }
 
@@ -128,6 +129,15 @@ func validate(p *api.BackupPlan) error {
 	if regexp.MustCompile(`^\w+://[^/@]*:.*@`).MatchString(p.To) {
 		wrong = append(wrong, api.FieldError{Field: "to", Got: "(hidden)", Want: "no password: use password_wo or secret_key_wo"})
 	}
+	if strings.Contains(p.Endpoint, "@") {
+		wrong = append(wrong, api.FieldError{Field: "endpoint", Got: "(hidden)", Want: "no credentials: use access_key_wo and secret_key_wo"})
+	}
+	if strings.HasPrefix(p.To, "s3://") && p.Endpoint == "" {
+		wrong = append(wrong, api.FieldError{Field: "endpoint", Want: "the URL of the storage, which S3 needs"})
+	}
+	if strings.HasPrefix(p.To, "sftp://") && p.HostKey == "" {
+		wrong = append(wrong, api.FieldError{Field: "host_key", Want: "the SFTP server's public key as `ssh-keyscan HOST` prints it"})
+	}
 	if len(wrong) == 0 {
 		return nil
 	}
@@ -144,6 +154,15 @@ func secrets(ctx context.Context, s managed.Secrets[api.BackupPlan]) diag.Diagno
 		SecretKey:  typed.Text(m.SecretKeyWO.ValueString()),
 		Password:   m.PasswordWO.ValueString(),
 		PrivateKey: m.PrivateKeyWO.ValueString(),
+	}
+	return diags
+}
+
+// warnOfProblem shows failing backups in a plan, because revoked credentials change no attribute. It
+// is silent after an update, which may have mended the problem.
+func warnOfProblem(_ context.Context, _ *client.Client, before, _ *Model, p *api.BackupPlan, _ managed.Private) (diags diag.Diagnostics) {
+	if before == nil && p.Status.Problem != "" {
+		diags.AddWarning("The last backup had a problem", "The cluster says: "+p.Status.Problem+".")
 	}
 	return diags
 }
