@@ -11,12 +11,22 @@ import (
 type RestoreData struct {
 	Ref     api.Ref `json:"ref"`
 	Picture string  `json:"picture"`
+	// Create is put first if there is no such instance. So it never starts without the picture.
+	Create *api.Instance `json:"create,omitempty"`
 }
 
 func (c *RestoreData) apply(t *txn) (any, error) {
 	have, ok := t.listed(c.Ref)
-	if !ok {
+	if !ok && c.Create == nil {
 		return nil, notFound("instance", c.Ref.String())
+	}
+	if !ok {
+		fresh := *c.Create
+		fresh.DataNode = api.DataNone
+		var err error
+		if have, err = t.putWithSettings(fresh); err != nil {
+			return nil, err
+		}
 	}
 	if have.Previous != nil {
 		return nil, api.Errorf(api.CodeConflict, "restore %s: it is moving to another node: try again when it has arrived", c.Ref)

@@ -66,6 +66,7 @@ type run struct {
 	bundles []chunks.ID
 
 	sampleFailed bool
+	repair       bool // chunks in the repository may be damaged
 
 	answers sync.Mutex // guards written while nodes answer
 	written peering.BackupWritten
@@ -142,6 +143,7 @@ func (r *run) write(ctx context.Context, req api.BackupRequest) error {
 	if err := r.writeState(ctx, v, c); err != nil {
 		return fmt.Errorf("back up the state: %w", err)
 	}
+	c.Repair = r.repair && len(c.Missing) > 0
 	made, err := lock.Commit(ctx, c)
 	if err != nil {
 		return err
@@ -160,18 +162,24 @@ func (r *run) readLast(ctx context.Context, takeOver bool) error {
 	}
 	c, err := r.repo.Read(ctx, all[len(all)-1])
 	switch {
+	case err != nil && !backup.IsDamage(err):
+		return err
 	case err != nil && takeOver:
+		r.repair = true
 		return nil
 	case err != nil:
 		return fmt.Errorf("%w; 'ten backup --take-over' goes on without that backup", err)
 	case c.Cluster != r.cfg.State.ClusterID() && !takeOver:
 		return api.Errorf(api.CodeConflict, "another cluster made the newest backup in %s: 'ten restore' brings it here; "+
 			"after that, and if that cluster is gone, 'ten backup --take-over' continues its backups", r.plan.To)
+	case c.Cluster != r.cfg.State.ClusterID() && len(c.Instances) > 0 && r.cfg.State.View().InstanceCount("") == 0:
+		return api.Errorf(api.CodeConflict, "take over %s: this cluster has no instances, so empty backups would displace those with data: "+
+			"run 'ten restore' first, or choose another place with 'ten backup set'", r.plan.To)
 	}
 	for _, e := range c.Instances {
 		r.last[e.Instance] = e
 	}
-	if r.bundles = c.Bundles; r.tidyDue() {
+	if r.bundles, r.repair = c.Bundles, c.Repair; r.tidyDue() {
 		return r.dropDamaged(ctx, c)
 	}
 	return nil
@@ -247,7 +255,7 @@ func outcome(p *replica.Picture, err error) peering.BackupPicture {
 }
 
 func (r *run) order(ctx context.Context, node *api.Node, refs []api.Ref) {
-	order := peering.BackupOrder{Plan: r.plan.Revision, Bases: make(map[api.Ref]chunks.ID, len(refs))}
+	order := peering.BackupOrder{Plan: r.plan.Revision, Resume: !r.repair, Bases: make(map[api.Ref]chunks.ID, len(refs))}
 	for _, ref := range refs {
 		order.Bases[ref] = r.last[ref.String()].Picture
 	}

@@ -31,7 +31,7 @@ func shuffled[T any](list []T) []T {
 	return list
 }
 
-// checkSample restores a few instances, one of them a changed one. An instance that fails is left
+// checkSample restores a few instances, one of them a changed one. A damaged instance is left
 // out of the backup, so the next one writes all of it again.
 func (r *run) checkSample(ctx context.Context) {
 	var refs []api.Ref
@@ -46,8 +46,10 @@ func (r *run) checkSample(ctx context.Context) {
 	for _, ref := range refs[:min(len(refs), sampleSize)] {
 		if err := r.tryRestore(ctx, r.written[ref].ID); err != nil {
 			r.written[ref] = outcome(nil, fmt.Errorf("restore it as a test: %w", err))
-			delete(r.last, ref.String())
-			r.sampleFailed, r.record.TidiedAt = true, time.Time{} // damage seldom hits one chunk alone
+			if r.sampleFailed = true; backup.IsDamage(err) {
+				delete(r.last, ref.String())
+				r.repair, r.record.TidiedAt = true, time.Time{} // damage seldom hits one chunk alone
+			}
 			continue
 		}
 		r.result.Checked = append(r.result.Checked, ref)
@@ -86,17 +88,17 @@ func readChunks(ctx context.Context, repo *backup.Repository, ids []chunks.ID) e
 	return reads.Wait()
 }
 
-func (r *run) contents() backup.Contents {
+func contents(repo *backup.Repository) backup.Contents {
 	return backup.Contents{
 		Picture: func(ctx context.Context, id chunks.ID) ([]chunks.ID, error) {
-			p, err := replica.Open(ctx, id, r.repo)
+			p, err := replica.Open(ctx, id, repo)
 			if err != nil {
 				return nil, err
 			}
 			return p.Chunks(), nil
 		},
 		Bundle: func(ctx context.Context, id chunks.ID) ([]chunks.ID, error) {
-			return bundle.ChunksOf(ctx, id, r.repo.Get)
+			return bundle.ChunksOf(ctx, id, repo.Get)
 		},
 	}
 }
@@ -105,11 +107,11 @@ func (r *run) tidyDue() bool { return r.result.Time.Sub(r.record.TidiedAt).Abs()
 
 // dropDamaged makes this backup write again what lacks a chunk in the last one.
 func (r *run) dropDamaged(ctx context.Context, last *backup.Catalogue) error {
-	damaged, err := r.repo.Check(ctx, last, r.contents())
+	damaged, err := r.repo.Check(ctx, last, contents(r.repo))
 	if len(damaged) > 0 {
 		r.cfg.Logger.Error("the repository has lost chunks: this backup writes them again, but older backups may be damaged",
 			"damaged", len(damaged), "first", damaged[0])
-		r.bundles = nil
+		r.bundles, r.repair = nil, true
 	}
 	for _, name := range damaged {
 		delete(r.last, name)
@@ -134,7 +136,7 @@ func (r *run) tidy(ctx context.Context) error {
 	if _, err := r.repo.Forget(ctx, keep); err != nil || !r.tidyDue() {
 		return err
 	}
-	_, err = r.repo.Prune(ctx, r.contents())
+	_, err = r.repo.Prune(ctx, contents(r.repo))
 	if errors.Is(err, backup.ErrBusy) { // a former leader's lock; the next backup tries again
 		return nil
 	}

@@ -30,9 +30,9 @@ type Config struct {
 	Bundles *bundles.Store
 	Seal    func(name string, plaintext []byte, ifMatch *uint64) state.PutSealed
 	Unseal  func(*state.Sealed) ([]byte, error)
-	// Export makes a state independent of the cluster's secret.
-	Export  func(*state.View) *state.View
-	Storage *storage.Store
+	// Export makes a state independent of the cluster's secret. Import undoes that.
+	Export, Import func(*state.View) *state.View
+	Storage        *storage.Store
 	// WhileStill calls f while nothing can change an instance's data.
 	WhileStill func(ctx context.Context, ref api.Ref, f func(context.Context) error) error
 	// Room returns an error when a directory's file system is nearly full.

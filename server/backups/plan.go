@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"time"
@@ -70,7 +71,9 @@ func targetOf(p api.BackupPlan) backup.Target {
 }
 
 // placeOf tells repositories apart.
-func placeOf(p api.BackupPlan) string { return p.Endpoint + " " + p.To }
+func placeOf(p api.BackupPlan) string {
+	return strings.TrimRight(p.Endpoint, "/") + " " + strings.TrimRight(p.To, "/")
+}
 
 // Plan implements httpapi.Backups.
 func (k *Keeper) Plan() (*api.BackupPlan, error) {
@@ -105,7 +108,7 @@ func (k *Keeper) PutPlan(ctx context.Context, p api.BackupPlan, ifMatch *uint64)
 	if p == have && p.Source == api.SourceFile { // a start must not replace a repository that is not mounted
 		return k.Plan()
 	}
-	if err := within.Limit(ctx, openWait, func(ctx context.Context) error { return create(ctx, p) }); err != nil {
+	if err := k.prepare(ctx, v, p, have); err != nil {
 		return nil, told(err)
 	}
 	if p != have {
@@ -117,8 +120,22 @@ func (k *Keeper) PutPlan(ctx context.Context, p api.BackupPlan, ifMatch *uint64)
 	return k.Plan()
 }
 
-func create(ctx context.Context, p api.BackupPlan) error {
-	repo, err := backup.Create(ctx, targetOf(p), p.Secrets.Key)
+// prepare opens or creates the repository of a new plan. It does not replace one that has vanished.
+func (k *Keeper) prepare(ctx context.Context, v *state.View, p, have api.BackupPlan) error {
+	ctx, cancel := context.WithTimeout(ctx, openWait)
+	defer cancel()
+	repo, err := backup.Open(ctx, targetOf(p), p.Secrets.Key)
+	if errors.Is(err, backup.ErrNoRepository) {
+		if !k.recordIn(v, p).CompleteAt.IsZero() {
+			if placeOf(p) == placeOf(have) {
+				return fmt.Errorf("%w; if its backups are lost, run 'ten backup off' and set the plan again", err)
+			}
+			if err := k.store(ctx, v, sealedRecord, record{}); err != nil {
+				return err
+			}
+		}
+		repo, err = backup.Create(ctx, targetOf(p), p.Secrets.Key)
+	}
 	if err != nil {
 		return err
 	}

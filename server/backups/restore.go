@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"time"
@@ -29,6 +30,10 @@ func (k *Keeper) List(ctx context.Context, of *api.Ref) ([]api.Backup, error) {
 				continue
 			}
 			c, err := repo.Read(ctx, b)
+			if backup.IsDamage(err) || errors.Is(err, fs.ErrNotExist) { // the others can still be restored
+				k.cfg.Logger.Warn("a backup is left out of a list", "error", err)
+				continue
+			}
 			if err != nil {
 				return err
 			}
@@ -103,33 +108,38 @@ func (r *restore) tooLate(t time.Time) bool { return !r.At.IsZero() && t.After(r
 
 // findEntry returns the newest picture of the instance that is not later than At. The first backup
 // after At may carry it.
-func (r *restore) findEntry(ctx context.Context, all []backup.Backup) (backup.Entry, error) {
+func (r *restore) findEntry(ctx context.Context, all []backup.Backup) (*backup.Catalogue, backup.Entry, error) {
 	for _, b := range slices.Backward(all[:min(len(all), r.earlyEnough(all)+1)]) {
 		c, err := r.repo.Read(ctx, b)
 		if err != nil && r.tooLate(b.Time) {
 			continue
 		}
 		if err != nil {
-			return backup.Entry{}, err
+			return nil, backup.Entry{}, r.unread(err)
 		}
 		if e, ok := entryOf(c, *r.Instance); ok && !r.tooLate(e.Time) {
-			return e, nil
+			return c, e, nil
 		}
 	}
-	return backup.Entry{}, api.Errorf(api.CodeNotFound, "restore %s: no backup up to that time has data of it: 'ten backup ls %[1]s' lists its backups", r.Instance)
+	return nil, backup.Entry{}, api.Errorf(api.CodeNotFound, "restore %s: no backup up to that time has data of it: 'ten backup ls %[1]s' lists its backups", r.Instance)
 }
 
 func (r *restore) instance(ctx context.Context, all []backup.Backup) error {
-	e, err := r.findEntry(ctx, all)
+	c, e, err := r.findEntry(ctx, all)
 	if err != nil {
 		return err
 	}
 	ref, v := *r.Instance, r.cfg.State.View()
-	if _, ok := v.Instance(ref); !ok {
-		return api.Errorf(api.CodeNotFound, "restore %s: there is no such instance: create it with 'ten spawn %[1]s', and restore it then", ref)
-	}
-	if s, ok := v.Service(ref.Service); ok && !s.Persist() {
+	if s, ok := v.Service(ref.Service); !ok {
+		return api.Errorf(api.CodeNotFound, "restore %s: there is no service %s: deploy it first, or restore everything", ref, ref.Service)
+	} else if !s.Persist() {
 		return api.Errorf(api.CodeConflict, "restore %s: its service keeps no data: set storage_persist first", ref)
+	}
+	command := state.RestoreData{Ref: ref, Picture: e.Picture.String()}
+	if i, ok := v.Instance(ref); !ok || i.RetiredAt != nil {
+		if command.Create, err = r.removed(ctx, c); err != nil {
+			return err
+		}
 	}
 	if r.result = (api.RestoreResult{Time: e.Time, Instances: 1, Size: e.Size}); r.DryRun {
 		return nil
@@ -140,9 +150,59 @@ func (r *restore) instance(ctx context.Context, all []backup.Backup) error {
 		err = readChunks(ctx, r.repo, p.Chunks())
 	}
 	if err != nil {
-		return fmt.Errorf("restore %s: %w; nothing was changed, and --at selects an earlier backup", ref, err)
+		return r.unread(err)
 	}
-	return r.cfg.State.RestoreData(ctx, state.RestoreData{Ref: ref, Picture: e.Picture.String()})
+	return r.cfg.State.RestoreData(ctx, command)
+}
+
+// unread is the error of a restore that could not read its backup.
+func (r *restore) unread(err error) error {
+	what, advice := "everything", ""
+	if r.Instance != nil {
+		what = r.Instance.String()
+	}
+	if backup.IsDamage(err) {
+		advice = ", and --at selects an earlier backup"
+	}
+	return fmt.Errorf("restore %s: %w; nothing was changed%s", what, err, advice)
+}
+
+// removed returns what users had written of an instance that only the backup has.
+func (r *restore) removed(ctx context.Context, c *backup.Catalogue) (*api.Instance, error) {
+	saved, err := r.readState(ctx, c)
+	if err != nil {
+		return nil, r.unread(err)
+	}
+	was, ok := r.cfg.Import(saved).Instance(*r.Instance)
+	if !ok || was.Fleet != "" {
+		return nil, api.Errorf(api.CodeNotFound, "restore %s: there is no such instance: scale its fleet up first", r.Instance)
+	}
+	i := &api.Instance{Service: was.Service, ID: was.ID, Desired: was.Desired, Weight: was.Weight, Settings: was.Settings, Source: api.SourceAPI}
+	if _, ok := r.cfg.State.View().Node(was.Pin); ok {
+		i.Pin = was.Pin
+	}
+	return i, nil
+}
+
+func (r *restore) readState(ctx context.Context, c *backup.Catalogue) (saved *state.View, err error) {
+	err = pipe(func(w io.Writer) error { return r.repo.GetStream(ctx, c.State, w) }, func(from io.Reader) (err error) {
+		_, saved, err = snapshotfile.Read(from)
+		return err
+	})
+	return saved, err
+}
+
+// dropDamaged counts the instances that lack a chunk as missing, so that they keep their present data.
+func (r *restore) dropDamaged(ctx context.Context, c *backup.Catalogue) error {
+	damaged, err := r.repo.Check(ctx, c, contents(r.repo))
+	c.Instances = slices.DeleteFunc(c.Instances, func(e backup.Entry) bool {
+		_, found := slices.BinarySearch(damaged, e.Instance)
+		if found && !slices.Contains(c.Missing, e.Instance) {
+			c.Missing = append(c.Missing, e.Instance)
+		}
+		return found
+	})
+	return err
 }
 
 func (r *restore) everything(ctx context.Context, all []backup.Backup) error {
@@ -150,27 +210,27 @@ func (r *restore) everything(ctx context.Context, all []backup.Backup) error {
 	if n == 0 {
 		return api.Errorf(api.CodeNotFound, "restore: the oldest backup is of %s: 'ten backup ls' lists all", all[0].Time.Format(time.RFC3339))
 	}
-	if r.cfg.State.View().InstanceCount("") > 0 && !r.Force {
+	inUse := r.cfg.State.View().InstanceCount("") > 0
+	if inUse && !r.Force {
 		return api.Errorf(api.CodeConflict, "restore everything: this cluster has instances: name the one to restore, or replace them all with --force")
 	}
 	c, err := r.repo.Read(ctx, all[n-1])
+	if err == nil && inUse { // an empty cluster has nothing to lose, and its tenants are waiting
+		err = r.dropDamaged(ctx, c)
+	}
 	if err != nil {
-		return err
+		return r.unread(err)
 	}
 	pictures := r.pictures(c)
 	if r.DryRun {
 		return nil
 	}
-	var saved *state.View
-	err = pipe(func(w io.Writer) error { return r.repo.GetStream(ctx, c.State, w) }, func(from io.Reader) (err error) {
-		_, saved, err = snapshotfile.Read(from)
-		return err
-	})
+	saved, err := r.readState(ctx, c)
 	if err == nil {
 		err = r.importBundles(ctx, saved, c)
 	}
 	if err != nil {
-		return fmt.Errorf("restore everything: %w; nothing was changed", err)
+		return r.unread(err)
 	}
 	now, err := r.cfg.State.ConsistentView(ctx)
 	if err != nil {
@@ -209,7 +269,7 @@ func (r *restore) importBundles(ctx context.Context, saved *state.View, c *backu
 			continue
 		}
 		err := r.cfg.Bundles.Import(ctx, b, r.repo.Get)
-		if errors.Is(err, chunks.ErrMissing) || errors.Is(err, chunks.ErrDamaged) { // that must not withhold the data
+		if backup.IsDamage(err) { // that must not withhold the data
 			r.cfg.Logger.Error("a bundle in the backup is damaged: push it again", "bundle", b.Digest, "error", err)
 		} else if err != nil {
 			return fmt.Errorf("bundle %s: %w", api.ShortDigest(b.Digest), err)
@@ -222,10 +282,13 @@ func (r *restore) importBundles(ctx context.Context, saved *state.View, c *backu
 func (k *Keeper) Fetch(ctx context.Context, digest, dir string) error {
 	return k.use(ctx, func(ctx context.Context, _ api.BackupPlan, repo *backup.Repository) error {
 		p, err := openPicture(ctx, repo, digest)
-		if err != nil {
-			return err
+		if err == nil {
+			err = k.restoreInto(ctx, repo, p, dir)
 		}
-		return k.restoreInto(ctx, repo, p, dir)
+		if backup.IsDamage(err) {
+			return fmt.Errorf("the backup is damaged, and 'ten restore SERVICE:ID --at TIME' takes an earlier one: %w", err)
+		}
+		return err
 	})
 }
 

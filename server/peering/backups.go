@@ -21,6 +21,8 @@ type BackupOrder struct {
 	Plan uint64 `json:"plan"` // its revision
 	// Bases has each instance's picture in the newest backup; zero for none.
 	Bases map[api.Ref]chunks.ID `json:"bases"`
+	// Resume lets the node rely on the chunks that an interrupted backup has left.
+	Resume bool `json:"resume,omitempty"`
 }
 
 // BackupWritten answers a [BackupOrder].

@@ -1,6 +1,7 @@
 package servertest_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -96,6 +97,7 @@ func TestBackupOutlivesTheCluster(t *testing.T) {
 
 	b = withPlan(t, plan, servertest.Start(t, servertest.Config{Machine: machine(t, fromBundle)}))
 	b.refuses(api.CodeConflict, "--take-over")(b.Client.CreateBackup(t.Context(), api.BackupRequest{}))
+	b.refuses(api.CodeConflict, "'ten restore' first")(b.Client.CreateBackup(t.Context(), api.BackupRequest{TakeOver: true}))
 	b.restore(api.RestoreRequest{})
 	b.read(t, alice, "later")
 	b.read(t, ref("bob"), "app:bob")
@@ -169,6 +171,74 @@ func TestBackupByTheFileSurvivesARotation(t *testing.T) {
 	b.refuses(api.CodeStaleRevision, "revision")(b.Client.PutBackupPlan(t.Context(), plan, new(set.Revision+1)))
 	b.refuses(api.CodeInvalid, "outside")(b.Client.PutBackupPlan(t.Context(), &api.BackupPlan{To: b.DataDir + "/b"}, nil))
 	b.refuses(api.CodeInvalid, "schedule")(b.Client.PutBackupPlan(t.Context(), &api.BackupPlan{To: plan.To, Schedule: "often"}, nil))
+	noError(t, os.Rename(plan.To, filepath.Join(t.TempDir(), "away"))) // as if it were not mounted
+	b.refuses(api.CodeFailed, "no repository")(b.Client.Backups(t.Context(), ""))
+	b.refuses(api.CodeFailed, "ten backup off")(b.Client.PutBackupPlan(t.Context(), plan, nil))
 	noError(t, b.Client.DeleteBackupPlan(t.Context(), &set.Revision))
 	b.refuses(api.CodeNotFound, "ten backup set")(b.Client.CreateBackup(t.Context(), api.BackupRequest{}))
+}
+
+// withLargeChunk backs up an instance with data that don't shrink. It returns the file of their chunk.
+func withLargeChunk(t *testing.T) (b backedUp, diary, chunk string) {
+	plan, noise := manualPlan(t), make([]byte, 256<<10)
+	b = withPlan(t, plan, startCluster(t, 1)...)
+	own := &api.Settings{Env: map[string]string{"KEY": "hush-hush"}, SecretEnv: []string{"KEY"}}
+	_, err := b.Client.PutInstance(t.Context(), &api.Instance{Service: "app", ID: "alice", Settings: own}, nil)
+	noError(t, err)
+	diary = b.diary(b.write(t, ref("alice")))
+	_, _ = rand.Read(noise)
+	noError(t, os.WriteFile(diary+".noise", noise, 0o600))
+	b.backUp(true)
+	files, _ := filepath.Glob(filepath.Join(plan.To, "chunks/*/*"))
+	return b, diary, files[slices.IndexFunc(files, func(f string) bool {
+		info, err := os.Stat(f)
+		return err == nil && info.Size() > int64(len(noise))
+	})]
+}
+
+func TestBackupBuildsOnTheLastCatalogue(t *testing.T) {
+	t.Parallel()
+	b, diary, chunk := withLargeChunk(t)
+	noError(t, os.WriteFile(diary, []byte("later"), 0o600))
+	b.backUp(true)
+	catalogues, _ := filepath.Glob(filepath.Join(chunk, "../../../backups/*"))
+	noError(t, os.Remove(catalogues[1])) // as if that backup had been interrupted
+	if made := b.backUp(true); made.Sent > 100<<10 {
+		t.Errorf("sent %d bytes, want only the change", made.Sent)
+	}
+	noError(t, os.Truncate(catalogues[0], 10))
+	if list, err := b.Client.Backups(t.Context(), "app:alice"); len(list) != 1 {
+		t.Errorf("beside a damaged catalogue: got %v, %v", list, err)
+	}
+}
+
+func TestBackupWithADamagedChunk(t *testing.T) {
+	t.Parallel()
+	b, _, chunk := withLargeChunk(t)
+	content, err := os.ReadFile(chunk)
+	noError(t, err)
+	noError(t, os.Remove(chunk))
+	res, err := b.Client.Restore(t.Context(), api.RestoreRequest{Force: true, DryRun: true})
+	if err != nil || fmt.Sprint(res.Instances, res.Lacking) != "0 [app:alice]" {
+		t.Fatalf("got %+v, %v", res, err)
+	}
+	content[len(content)/2]++
+	noError(t, os.WriteFile(chunk, content, 0o600))
+	b.backUp(false)
+	b.backUp(true)
+}
+
+func TestBackupBringsARemovedInstanceBack(t *testing.T) {
+	t.Parallel()
+	b, diary, _ := withLargeChunk(t)
+	alice := ref("alice")
+	noError(t, os.WriteFile(diary, []byte("later"), 0o600))
+	noError(t, b.Client.DeleteInstance(t.Context(), alice, nil))
+	b.restore(api.RestoreRequest{Instance: &alice})
+	if s := b.read(t, alice, "app:alice").Settings; s == nil || !slices.Equal(s.SecretEnv, []string{"KEY"}) {
+		t.Errorf("got the settings %+v", s)
+	}
+	if files := filesWith(t, b.DataDir+"/.ten/raft", "hush-hush"); len(files) > 0 {
+		t.Errorf("%v have the secret", files)
+	}
 }
