@@ -142,7 +142,11 @@ func (t *transfers) makeWay(ref api.Ref) error {
 	if !t.sent.has(ref) {
 		return t.moveAside(ref)
 	}
-	if err := t.storage.Remove(dataPath(ref)); err != nil {
+	remove := t.storage.Remove
+	if s, ok := t.storage.(interface{ Discard(name string) error }); ok { // requests are waiting
+		remove = s.Discard
+	}
+	if err := remove(dataPath(ref)); err != nil {
 		return fmt.Errorf("remove outdated data: %w", err)
 	}
 	return t.sent.set(ref, false)

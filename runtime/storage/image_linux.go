@@ -127,16 +127,7 @@ func (d *directory) quota() (api.Size, error) {
 // moveIn gives a directory an image, and moves into it what the directory holds.
 func (s *Store) moveIn(ctx context.Context, d *directory, quota api.Size) error {
 	if _, err := d.ReadDir(1); err == nil {
-		used, err := s.walk(ctx, d.name)
-		if err != nil {
-			return err
-		}
-		if used > quota {
-			s.cfg.Logger.Warn("an instance's storage_quota is below what it stores: there is none until it stores less and is started again",
-				"directory", d.name, "used", used, "quota", quota)
-			return nil
-		}
-		return s.replace(ctx, d.name, quota, func(to *os.Root) error { return s.carry(ctx, d.name, to) })
+		return s.carryIn(ctx, d.name, quota)
 	} else if !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -144,6 +135,24 @@ func (s *Store) moveIn(ctx context.Context, d *directory, quota api.Size) error 
 		return err
 	}
 	return s.resize(ctx, d, quota, true)
+}
+
+// carryIn copies a directory into an image. A full instance that comes from another node holds a little
+// more than its quota. It gets an image that fits, which shrinks once the instance stores less.
+func (s *Store) carryIn(ctx context.Context, name string, quota api.Size) error {
+	used, err := s.walk(ctx, name)
+	if err != nil {
+		return err
+	}
+	for size, more := max(used, quota), max(slack, quota/64); size <= quota+quota/4+leastImage; size, more = size+more, 4*more {
+		err := s.replace(ctx, name, size, func(to *os.Root) error { return s.carry(ctx, name, to) })
+		if !errors.Is(err, unix.ENOSPC) || s.room() != nil { // used leaves out directories and the rest of each block
+			return err
+		}
+	}
+	s.cfg.Logger.Warn("an instance's storage_quota is below what it stores: there is none until it stores less and is started again",
+		"directory", name, "used", used, "quota", quota)
+	return nil
 }
 
 func (s *Store) newImage(ctx context.Context, d *directory, quota api.Size) error {

@@ -67,6 +67,7 @@ func Open(cfg Config) (*Store, error) {
 			return nil, errors.Join(fmt.Errorf("open storage: register metrics: %w", err), root.Close())
 		}
 	}
+	s.resumeDiscards()
 	return s, nil
 }
 
@@ -281,8 +282,9 @@ func (s *Store) look(name string) (*directory, error) {
 
 // locked calls f while nobody else works on a directory, or on those that may take its place.
 func (s *Store) locked(ctx context.Context, name string, f func() error) error {
-	name, _, _ = strings.Cut(name, ".") // no id has a dot
-	unlock, err := s.locks.Lock(ctx, name)
+	parent, id := path.Split(name)
+	id, _, _ = strings.Cut(id, ".") // no id has a dot
+	unlock, err := s.locks.Lock(ctx, parent+id)
 	if err != nil {
 		return err
 	}

@@ -84,8 +84,9 @@ func (s *Store) countImage(d *directory, c *count) (err error) {
 }
 
 // walk adds up the sizes of the files below a directory, in which it stays whatever links
-// the program has made.
+// the program has made. Holes and further names of a file don't count, as under a quota.
 func (s *Store) walk(ctx context.Context, name string) (used api.Size, err error) {
+	linked := map[[2]uint64]bool{}
 	err = tree.Walk(s.root, name, func(e tree.Entry, err error) error {
 		switch {
 		case ctx.Err() != nil:
@@ -95,7 +96,14 @@ func (s *Store) walk(ctx context.Context, name string) (used api.Size, err error
 		case err != nil:
 			return err
 		case e.Mode().IsRegular():
-			used += api.Size(e.Size())
+			st := e.Sys().(*syscall.Stat_t)
+			inode := [2]uint64{st.Dev, st.Ino}
+			if !linked[inode] {
+				used += api.Size(min(st.Size, max(st.Blocks*512, imageBlock))) // a small file may lie in its inode
+			}
+			if st.Nlink > 1 {
+				linked[inode] = true
+			}
 		}
 		return nil
 	})
