@@ -70,12 +70,18 @@ type Chunk struct {
 	Packed []byte
 }
 
-var (
-	encoder = sync.OnceValue(func() *zstd.Encoder {
+func encoderAt(level zstd.EncoderLevel) func() *zstd.Encoder {
+	return sync.OnceValue(func() *zstd.Encoder {
 		// Only invalid options are an error.
-		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(coders), zstd.WithWindowSize(MaxSize), zstd.WithEncoderCRC(false))
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(coders), zstd.WithWindowSize(MaxSize),
+			zstd.WithEncoderCRC(false))
 		return e
 	})
+}
+
+var (
+	encoder, quickEncoder = encoderAt(zstd.SpeedDefault), encoderAt(zstd.SpeedFastest)
+
 	decoder = sync.OnceValue(func() *zstd.Decoder {
 		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(coders), zstd.WithDecoderMaxMemory(MaxSize))
 		return d
@@ -85,6 +91,11 @@ var (
 // Pack makes a chunk of at most [MaxSize] bytes.
 func Pack(content []byte) Chunk {
 	return Chunk{Sum(content), encoder().EncodeAll(content, nil)}
+}
+
+// PackQuickly is [Pack] with less work, and perhaps a larger result.
+func PackQuickly(content []byte) Chunk {
+	return Chunk{Sum(content), quickEncoder().EncodeAll(content, nil)}
 }
 
 // Unpack returns the chunk's content after checking it against the ID.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strconv"
 
 	"github.com/tenement-fleet/tenement/runtime/chunks"
@@ -21,6 +22,8 @@ const (
 	maxPart    = 512 << 10
 	cutEntries = 128      // one path in so many is such a place
 	cutBytes   = 64 << 20 // every multiple of this in a file is one
+
+	extentText = 32 // bytes for an extent and its share of the chunks' names, roughly
 )
 
 var errTooMany = errors.New("a picture holds at most 1,000,000 names and a manifest of 256 MiB: remove some files")
@@ -82,6 +85,7 @@ func (w *encoder) entry(e entry) {
 }
 
 func (w *encoder) content(c *content) {
+	w.text = slices.Grow(w.text, min(maxPart, len(c.extents)*extentText))
 	var last extent
 	for _, x := range c.extents {
 		w.mayCut(x.at/cutBytes != last.at/cutBytes)

@@ -76,7 +76,7 @@ func (p *packer) has(id chunks.ID) bool {
 }
 
 func (p *packer) send(ctx context.Context, content []byte) (chunks.ID, error) {
-	c := chunks.Pack(content)
+	c := chunks.PackQuickly(content)
 	if err := p.limit.wait(ctx, len(content)); err != nil || p.has(c.ID) {
 		return c.ID, err
 	}

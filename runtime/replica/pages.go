@@ -42,7 +42,7 @@ func (p *pass) read(ctx context.Context, f *os.File, c, old *content) error {
 		limit = nil
 	}
 	known := cursor{old.extents, old.sums}
-	c.sums, c.extents = make([]byte, 0, len(old.sums)), make([]extent, 0, len(old.extents))
+	c.sums, c.extents = make([]byte, 0, len(old.sums)), make([]extent, 0, len(old.extents)*17/16) // changes split some
 	end, err := eachPage(ctx, f, c.size, p.buffers.read[:], limit, func(at int64, page []byte) error {
 		return p.page(ctx, c, &known, at, page)
 	})

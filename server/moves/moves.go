@@ -24,6 +24,8 @@ const (
 	maxRounds = 4
 	// sendsAtOnce bounds the copies ahead that read this node's disk.
 	sendsAtOnce = 2
+	// copyRate bounds the bytes a second of all copies ahead on a node. Nothing bounds what follows the stop.
+	copyRate = 100 << 20
 	// keepBase is how long the sender remembers a round. The receiver has to write it to its disk meanwhile.
 	keepBase = time.Hour
 	// keepUnused is how long a copy waits for its move.
@@ -37,7 +39,6 @@ const (
 // Storage has this node's data directories.
 type Storage interface {
 	ReadData(ctx context.Context, ref api.Ref, f func(context.Context, *os.Root) error) error
-	Usage(ctx context.Context, ref api.Ref) (api.Storage, error)
 	PrepareAs(ctx context.Context, name string, svc *api.Service) error
 	Rename(from, to string) error
 	Remove(name string) error
@@ -62,6 +63,7 @@ type Config struct {
 type Copier struct {
 	cfg    Config
 	sends  chan struct{}
+	limit  *replica.Limit
 	bases  shelf[*replica.Picture]
 	copies shelf[*copyAhead]
 	used   shelf[*copyAhead]
@@ -72,7 +74,7 @@ const scratchPrefix = ".ten/ahead-"
 
 // New returns a Copier, and removes the copies of an earlier ten.
 func New(cfg Config) *Copier {
-	c := &Copier{cfg: cfg, sends: make(chan struct{}, sendsAtOnce)}
+	c := &Copier{cfg: cfg, sends: make(chan struct{}, sendsAtOnce), limit: replica.NewLimit(copyRate)}
 	c.bases.drop, c.copies.drop, c.used.drop = func(*replica.Picture) {}, c.discard, c.discard
 	left, _ := fs.Glob(os.DirFS(cfg.DataDir), scratchPrefix+"*") // the pattern is well-formed
 	for _, name := range left {
@@ -87,6 +89,14 @@ func (c *Copier) Close() error {
 	c.copies.close()
 	c.used.close()
 	return nil
+}
+
+// limitOf returns no limit for the round that requests wait for.
+func (c *Copier) limitOf(q peering.ChangesQuery) *replica.Limit {
+	if q.Final {
+		return nil
+	}
+	return c.limit
 }
 
 // key names a copy by its instance and the node at the other end.

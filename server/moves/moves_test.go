@@ -15,6 +15,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/chunks"
+	"github.com/tenement-fleet/tenement/runtime/replica"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
 
@@ -24,7 +25,6 @@ var alice = api.Ref{Service: "notes", ID: "alice"}
 type pair struct {
 	*Copier
 	from, to      string
-	size          api.Size
 	refusal, full error
 	last          int // bytes of the last stream
 	spoil         func([]byte) []byte
@@ -40,10 +40,6 @@ func (p *pair) ReadData(ctx context.Context, _ api.Ref, f func(context.Context, 
 	return f(ctx, root)
 }
 
-func (p *pair) Usage(context.Context, api.Ref) (api.Storage, error) {
-	return api.Storage{Used: p.size}, nil
-}
-
 func (p *pair) PrepareAs(_ context.Context, name string, _ *api.Service) error {
 	return os.Mkdir(p.at(name), 0o700)
 }
@@ -53,14 +49,14 @@ func (p *pair) Remove(name string) error     { return os.RemoveAll(p.at(name)) }
 func (p *pair) Rename(from, to string) error { return os.Rename(p.at(from), p.at(to)) }
 
 func withPair(t *testing.T, test func(*testing.T, *pair)) {
-	_, _ = chunks.Pack([]byte{1}).Unpack() // the shared codecs make their channels outside the bubble
+	_, _ = chunks.PackQuickly([]byte{1}).Unpack() // the shared codecs make their channels outside the bubble
 	synctest.Test(t, func(t *testing.T) {
 		dir, _ := os.MkdirTemp("/dev/shm", "moves-") // a sync of the disk would wait for all other tests
 		if dir == "" {
 			dir = t.TempDir()
 		}
 		defer os.RemoveAll(dir)
-		p := &pair{from: dir + "/from", to: dir + "/to", size: small, spoil: bytes.Clone}
+		p := &pair{from: dir + "/from", to: dir + "/to", spoil: bytes.Clone}
 		p.Copier = New(Config{
 			DataDir: dir, Storage: p, Logger: slog.New(slog.DiscardHandler), Sent: func(api.Ref) { p.sent = true },
 			MaySend: func(peering.ChangesQuery, string) error { return p.refusal }, Room: func() error { return p.full },
@@ -73,7 +69,8 @@ func withPair(t *testing.T, test func(*testing.T, *pair)) {
 		})
 		noise := make([]byte, 1<<20)
 		_, _ = rand.Read(noise)
-		if err := errors.Join(os.Mkdir(dir+"/.ten", 0o700), os.Mkdir(p.from, 0o700), os.Mkdir(p.to, 0o700), os.WriteFile(p.from+"/log", noise, 0o600)); err != nil {
+		if err := errors.Join(os.Mkdir(dir+"/.ten", 0o700), os.Mkdir(p.from, 0o700), os.Mkdir(p.to, 0o700), os.WriteFile(p.from+"/log", noise, 0o600),
+			os.Truncate(p.from+"/log", int64(small))); err != nil {
 			t.Fatal(err)
 		}
 		if copied, err := p.Ahead(t.Context(), alice, nil, "old"); !copied || err != nil || p.sent {
@@ -118,7 +115,7 @@ func TestAnyDoubtLeavesItToTheWholeTransfer(t *testing.T) {
 		"refused":   func(p *pair) { p.refusal = errors.New("404") },
 		"disk full": func(p *pair) { p.full = errors.New("full") },
 		"expired":   func(*pair) { time.Sleep(2 * keepUnused) },
-		"small":     func(p *pair) { p.size = 1; _, _ = p.Ahead(context.Background(), alice, nil, "old") },
+		"small":     func(p *pair) { _ = os.Remove(p.from + "/log.1"); _, _ = p.Ahead(context.Background(), alice, nil, "old") },
 	} {
 		withPair(t, func(t *testing.T, p *pair) {
 			happen(p)
@@ -128,4 +125,21 @@ func TestAnyDoubtLeavesItToTheWholeTransfer(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOnlyTheCopyAheadIsSlowedDown(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.limit = replica.NewLimit(1 << 20)
+		began := time.Now()
+		if _, err := p.Ahead(t.Context(), alice, nil, "old"); err != nil || time.Since(began) < time.Second {
+			t.Errorf("Ahead = %v after %v", err, time.Since(began))
+		}
+		if err := os.WriteFile(p.from+"/new", bytes.Repeat([]byte("x"), 2<<20), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		began = time.Now()
+		if done, err := p.Finish(t.Context(), alice, "old", p.to); !done || time.Since(began) > 0 {
+			t.Errorf("Finish = %v, %v after %v", done, err, time.Since(began))
+		}
+	})
 }

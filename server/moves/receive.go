@@ -16,7 +16,10 @@ import (
 	"github.com/tenement-fleet/tenement/server/peering"
 )
 
-var errSmall = errors.New("the data are too small for a copy ahead")
+var (
+	errSmall = errors.New("the data are too small for a copy ahead")
+	errQuota = errors.New("the data exceed their quota")
+)
 
 // copyAhead is a directory that holds exactly one picture.
 type copyAhead struct {
@@ -41,7 +44,7 @@ func (c *Copier) remove(name string) {
 }
 
 // Ahead copies an instance's data from the node on which it runs, until few changes are left. It
-// reports false for small data.
+// reports false for small data. CodeDiskFull means that this node has no room for them.
 func (c *Copier) Ahead(ctx context.Context, ref api.Ref, svc *api.Service, from string) (bool, error) {
 	one := &copyAhead{key: key{ref, from}, name: scratchPrefix + rand.Text(), service: svc}
 	one.spool = spool{path: c.path(one) + ".chunks", room: c.cfg.Room}
@@ -64,6 +67,9 @@ func (c *Copier) Ahead(ctx context.Context, ref api.Ref, svc *api.Service, from 
 	}
 	if c.discard(one); errors.Is(err, errSmall) {
 		return false, nil
+	}
+	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) { // Room fails before the disk is full
+		err = errQuota
 	}
 	return false, fmt.Errorf("copy data of %s ahead: %w", ref, err)
 }
@@ -158,5 +164,5 @@ func (c *Copier) update(ctx context.Context, one *copyAhead, final bool) error {
 		return err
 	}
 	defer root.Close() //nolint:errcheck // the caller syncs what is in it
-	return replica.Restore(ctx, one.picture, &one.spool, root, replica.RestoreOptions{Earlier: earlier, Room: c.cfg.Room})
+	return replica.Restore(ctx, one.picture, &one.spool, root, replica.RestoreOptions{Earlier: earlier, Room: c.cfg.Room, Limit: c.limitOf(q)})
 }

@@ -2,7 +2,9 @@ package moves
 
 import (
 	"context"
+	"errors"
 	"io"
+	"io/fs"
 	"os"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/runtime/chunks"
 	"github.com/tenement-fleet/tenement/runtime/replica"
+	"github.com/tenement-fleet/tenement/runtime/tree"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
 
@@ -34,9 +37,7 @@ func (c *Copier) SendChanges(ctx context.Context, q peering.ChangesQuery, to str
 	})
 	if q.Since == (chunks.ID{}) {
 		base = nil
-		if u, err := c.cfg.Storage.Usage(ctx, q.Ref); err != nil {
-			return err
-		} else if u.Used < small {
+		if err := c.cfg.Storage.ReadData(ctx, q.Ref, checkLarge); errors.Is(err, errSmall) || errors.Is(err, fs.ErrNotExist) {
 			return sink(ctx, chunks.Chunk{})
 		}
 	} else if base == nil || base.ID != q.Since {
@@ -51,6 +52,25 @@ func (c *Copier) SendChanges(ctx context.Context, q peering.ChangesQuery, to str
 		c.cfg.Sent(q.Ref)
 	}
 	return err
+}
+
+// checkLarge returns errSmall if an archive would carry a directory quickly. An archive has holes as
+// zeros, and each name costs about as much as a page.
+func checkLarge(_ context.Context, root *os.Root) error {
+	left, enough := int64(small), errors.New("large enough")
+	err := tree.Walk(root, ".", func(e tree.Entry, err error) error {
+		if err == nil { // the program may remove files meanwhile
+			left -= max(e.Size(), 4<<10)
+		}
+		if left <= 0 {
+			return enough
+		}
+		return nil
+	})
+	if errors.Is(err, enough) {
+		return nil
+	}
+	return errSmall
 }
 
 // awaitLeave waits for the program's end here. The caller's retries would add to the pause.
@@ -76,7 +96,7 @@ func (c *Copier) capture(ctx context.Context, q peering.ChangesQuery, base *repl
 	}
 	var p *replica.Picture
 	err := c.cfg.Storage.ReadData(ctx, q.Ref, func(ctx context.Context, root *os.Root) (err error) {
-		p, err = replica.Capture(ctx, root, to, replica.CaptureOptions{Base: base, Ahead: !q.Final})
+		p, err = replica.Capture(ctx, root, to, replica.CaptureOptions{Base: base, Ahead: !q.Final, Limit: c.limitOf(q)})
 		return err
 	})
 	return p, err
