@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,6 +41,9 @@ copy of the data until 'ten storage gc --all'.`,
 				}
 				return c.MoveInstance(ctx, ref, move)
 			})
+			if move.To != "" && names[move.To] == "" && !slices.Contains(slices.Collect(maps.Values(names)), move.To) {
+				err = lookUp(err, seeNodes)
+			}
 			if err != nil {
 				return err
 			}

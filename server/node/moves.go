@@ -1,12 +1,15 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/schedule"
 	"github.com/tenement-fleet/tenement/consensus/state"
+	"github.com/tenement-fleet/tenement/consensus/transport"
 	"github.com/tenement-fleet/tenement/server/moves"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
@@ -52,18 +55,32 @@ func (m *mover) FetchAhead(ctx context.Context, ref api.Ref) (bool, error) {
 	if !ok || !known || !svc.Persist() || in.Node == m.n.consensus.ID() {
 		return false, nil
 	}
-	return m.Ahead(ctx, ref, in.Settings.Over(svc), in.Node)
+	copied, err := m.Ahead(ctx, ref, in.Settings.Over(svc), in.Node)
+	return copied, markCutOff(err)
 }
 
-// copyAhead has a node copy an instance's data, and reports whether it has. A failure stops no move.
+// markCutOff gives CodeUnavailable to the error of a peer that was not reached.
+func markCutOff(err error) error {
+	if _, ok := errors.AsType[*transport.Error](err); ok {
+		return api.Errorf(api.CodeUnavailable, "%w", err)
+	}
+	return err
+}
+
+// copyAhead has a node copy an instance's data for a drain, and reports whether it has.
 func (m *mover) copyAhead(ctx context.Context, ref api.Ref, to string) bool {
+	copied, _ := m.tryAhead(ctx, ref, to) // a failure stops no drain
+	return copied
+}
+
+func (m *mover) tryAhead(ctx context.Context, ref api.Ref, to string) (bool, error) {
 	bounded, cancel := context.WithTimeout(ctx, aheadLimit)
 	defer cancel()
 	copied, err := peering.FetchAhead.At(bounded, m.n.calls, to, ref)
 	if err != nil && ctx.Err() == nil {
-		m.n.log.Warn("data not copied ahead: the instance is stopped for the whole transfer", "instance", ref, "to", to, "error", err)
+		m.n.log.Warn("data not copied ahead: a move stops the instance for the whole transfer", "instance", ref, "to", to, "error", err)
 	}
-	return copied
+	return copied, markCutOff(err)
 }
 
 // plan returns the placement that moves an instance. For one that is there, it returns the present one.
@@ -97,8 +114,11 @@ func (m *mover) move(ctx context.Context, ref api.Ref, to string) error {
 	if err != nil {
 		return err
 	}
-	if m.copyAhead(ctx, ref, p.Node); ctx.Err() != nil {
-		return context.Cause(ctx)
+	if in, ok := m.n.consensus.View().Instance(ref); ok && in.Node != p.Node {
+		_, err = m.tryAhead(ctx, ref, p.Node)
+	}
+	if err := cmp.Or(context.Cause(ctx), calledOff(m.n.consensus.View(), p, err)); err != nil {
+		return err
 	}
 	if p.Generation, err = peering.PlaceInstance.Do(ctx, m.n.calls, peering.Named{Ref: ref, Name: p.Node}); err != nil {
 		return err
@@ -116,7 +136,24 @@ func (m *mover) move(ctx context.Context, ref api.Ref, to string) error {
 	}
 }
 
-// arrived reports whether a moved instance has its data, and serves or rests.
+// calledOff says why a move ends after its copy ahead, or returns nil. A program must not stop for a
+// node that can't get its data.
+func calledOff(v *state.View, p state.Placement, copyErr error) error {
+	if in, ok := v.Instance(p.Ref); ok && in.Generation >= p.Generation && (in.Node != p.Node || copyErr != nil) {
+		return api.Errorf(api.CodeConflict, "move %s: a failover, a restore or another move came first: 'ten ps' shows where it is", p.Ref)
+	}
+	switch code := api.CodeOf(copyErr); code {
+	case api.CodeDiskFull:
+		return api.Errorf(api.CodeConflict, "move %s: it stays where it is: %w: free space on the new node, or choose another", p.Ref, copyErr)
+	case api.CodeUnavailable:
+		return api.Errorf(code, "move %s: it stays where it is, because the old or the new node does not answer: see 'ten nodes'", p.Ref)
+	default:
+		return nil
+	}
+}
+
+// arrived reports whether a moved instance has its data, and serves or rests. No error has
+// CodeUnavailable, which tells a client that nothing has happened.
 func arrived(v *state.View, p state.Placement) (bool, error) {
 	in, ok := v.Instance(p.Ref)
 	switch {
@@ -129,7 +166,7 @@ func arrived(v *state.View, p state.Placement) (bool, error) {
 	}
 	for _, id := range []string{in.Node, in.DataAt()} {
 		if n, ok := v.Node(id); ok && n.Status == api.NodeDown {
-			return false, api.Errorf(api.CodeUnavailable, "move %s: node %s went down meanwhile: 'ten ps' shows what became of the instance", p.Ref, n.Name)
+			return false, api.Errorf(api.CodeConflict, "move %s: node %s went down meanwhile: 'ten ps' shows what became of the instance", p.Ref, n.Name)
 		}
 	}
 	o := in.Observed
