@@ -42,7 +42,7 @@ var allowed = map[string][]string{
 	"server/bundles":         {"server/peering", "consensus", "runtime/bundle", "runtime/chunks", "api"},
 	"server/backups":         {"server/bundles", "server/peering", "consensus", "runtime", "api"},
 	"server/machine":         {"server/config", "runtime", "api"},
-	"server/moves":           {"server/peering", "runtime/replica", "runtime/chunks", "api"},
+	"server/moves":           {"server/peering", "runtime/replica", "runtime/chunks", "runtime/tree", "api"},
 	"server/servertest":      {"server", "consensus", "runtime", "api"},
 	"server/config":          {"server/config", "api"},
 	"server/httpapi":         {"server/httpapi", "server/auth", "terraform/modules", "api"},

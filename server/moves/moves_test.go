@@ -115,7 +115,10 @@ func TestAnyDoubtLeavesItToTheWholeTransfer(t *testing.T) {
 		"refused":   func(p *pair) { p.refusal = errors.New("404") },
 		"disk full": func(p *pair) { p.full = errors.New("full") },
 		"expired":   func(*pair) { time.Sleep(2 * keepUnused) },
-		"small":     func(p *pair) { _ = os.Remove(p.from + "/log.1"); _, _ = p.Ahead(context.Background(), alice, nil, "old") },
+		"small": func(p *pair) {
+			_ = os.Remove(p.from + "/log.1")
+			_, _ = p.Ahead(context.Background(), alice, nil, "old")
+		},
 	} {
 		withPair(t, func(t *testing.T, p *pair) {
 			happen(p)
