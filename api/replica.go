@@ -23,7 +23,9 @@ type Replica struct {
 	TakenAt time.Time `json:"taken_at,omitzero"`
 	// Nodes are the ids of the servers that keep the picture.
 	Nodes []string `json:"nodes,omitempty"`
-	// Revision is the state's index of the last change.
+	// Overdue says that the instance's server has failed to send a newer picture in time.
+	Overdue bool `json:"overdue,omitempty"`
+	// Revision is the state's index of the last change, except to Overdue.
 	Revision uint64 `json:"revision,omitempty"`
 	// Failover is the last start of the instance from a replica.
 	Failover *Failover `json:"failover,omitempty"`
@@ -37,11 +39,17 @@ type Failover struct {
 	At      time.Time `json:"at"`
 	From    string    `json:"from"`     // name of the lost server, or its id after a removal
 	TakenAt time.Time `json:"taken_at"` // of the replica
+	// Overdue is [Replica.Overdue] at that time.
+	Overdue bool `json:"overdue,omitempty"`
 }
 
 // String says how old the replica was.
 func (f *Failover) String() string {
-	return fmt.Sprintf("lost its server %s, and went on from a replica that was %s old", f.From, max(0, f.At.Sub(f.TakenAt)).Round(time.Second))
+	text := fmt.Sprintf("lost its server %s, and went on from a replica that was %s old", f.From, max(0, f.At.Sub(f.TakenAt)).Round(time.Second))
+	if f.Overdue {
+		text += " and overdue: any later writes are missing"
+	}
+	return text
 }
 
 // ReplicateEvery returns StorageReplicateEvery or its default.

@@ -61,7 +61,7 @@ func (p *planner) explainStay(g *group, i *api.Instance, f fate, at int32) {
 	case keptThere:
 		reason = n.Name + " is down: on_disconnect is keep"
 	case boundThere:
-		reason = api.WaitsFor(p.nodes[p.byID[i.DataAt()]].Node)
+		reason = p.waitsForData(i)
 	case nodeLeft:
 		reason = n.Name + " has left and is expected back"
 	case dataThere:
@@ -218,4 +218,12 @@ func (p *planner) excluded(b *batch) []api.Exclusion {
 	}
 	l.excluded, l.excludedRoom = list, l.room
 	return list
+}
+
+func (p *planner) waitsForData(i *api.Instance) string {
+	n := p.nodes[p.byID[i.DataAt()]].Node
+	if v, ok := p.view.(replicaView); ok {
+		return v.WaitsFor(i, n)
+	}
+	return api.WaitsFor(n)
 }

@@ -154,7 +154,10 @@ func (p *planner) isBound(s *api.Service, i *api.Instance) bool {
 }
 
 // replicaView is a [View] that knows replicas, as a *state.View does.
-type replicaView interface{ ReplicaAt(*api.Instance) string }
+type replicaView interface {
+	ReplicaAt(*api.Instance) string
+	WaitsFor(*api.Instance, *api.Node) string
+}
 
 // replicaAt returns a node with a replica of an instance whose data are on a lost node; "" for none.
 func (p *planner) replicaAt(i *api.Instance) string {

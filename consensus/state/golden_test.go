@@ -21,14 +21,15 @@ var goldens = []struct {
 	name   string
 	script func(*driven)
 }{
-	{"001", goldenScript},      // one server: state version 1
-	{"002", goldenScript2},     // many servers: state version 2
-	{"003", goldenScript3},     // sealed values
-	{"004", goldenScript4},     // routes
-	{"005", goldenScript5},     // variables that are secret: state version 3
-	{"006", goldenScript6},     // limits, isolation, data lost with a node: state version 4
-	{"runs", goldenScriptRuns}, // jobs and their runs: state version 5
-	{"007", goldenScript7},     // rollouts, what is retired, who made what, who can't run what: state version 5
+	{"001", goldenScript},              // one server: state version 1
+	{"002", goldenScript2},             // many servers: state version 2
+	{"003", goldenScript3},             // sealed values
+	{"004", goldenScript4},             // routes
+	{"005", goldenScript5},             // variables that are secret: state version 3
+	{"006", goldenScript6},             // limits, isolation, data lost with a node: state version 4
+	{"runs", goldenScriptRuns},         // jobs and their runs: state version 5
+	{"007", goldenScript7},             // rollouts, what is retired, who made what, who can't run what: state version 5
+	{"replicas", goldenScriptReplicas}, // state version 5
 }
 
 func goldenScript(d *driven) {

@@ -49,6 +49,21 @@ func (v *View) ReplicaAt(i *api.Instance) string {
 	return ""
 }
 
+// WaitsFor is [api.WaitsFor] for an instance that may have a replica.
+func (v *View) WaitsFor(i *api.Instance, n *api.Node) string {
+	waits := "waits for " + n.Name + ", which has its data and is " + string(n.Status)
+	switch holders := v.Holders(i); {
+	case len(holders) == 0:
+		return api.WaitsFor(n)
+	case !slices.ContainsFunc(holders, (*api.Node).Reachable):
+		return waits + ", or for " + holders[0].Name + ", which has its replica: start one of them again"
+	case i.Pin == n.ID:
+		return waits + ": start that server again; only without its pin can it go on from its replica"
+	default:
+		return waits + ": start that server again; after 'ten node remove " + n.Name + "' it goes on from its replica"
+	}
+}
+
 // ReportReplicas is what one node says about replicas.
 type ReportReplicas struct {
 	Node    string          `json:"node"`
@@ -58,8 +73,8 @@ type ReportReplicas struct {
 // ReplicaReport replaces the picture and the holders of a record. Only the instance's node can do so,
 // and only from the state that it has seen: a late report has no effect.
 type ReplicaReport struct {
-	// Replica has the Revision of the record that it replaces, 0 for none. With a Failover, the
-	// report records only that.
+	// Replica has the Revision of the record that it replaces, 0 for none. With a Failover or
+	// with Overdue, the report records only that.
 	Replica    api.Replica `json:"replica"`
 	Generation uint64      `json:"generation,omitempty"`
 	// CreatedAt tells the instance from an earlier one of its name.
@@ -100,8 +115,12 @@ func (t *txn) reportReplica(node string, r *ReplicaReport) bool {
 		t.emit(api.Event{Type: api.EventInstanceFailover, Key: i.Ref().String(), Instance: i, Failover: next.Failover})
 	case i.DataAt() != node:
 		return false
+	case r.Replica.Overdue: // the revision stays, so a picture that is on its way still counts
+		next.Overdue = true
+		t.replicas, t.changed = t.replicas.put(&next), true
+		return true
 	default:
-		next.Picture, next.TakenAt, next.Nodes = r.Replica.Picture, r.Replica.TakenAt, nil
+		next.Picture, next.TakenAt, next.Nodes, next.Overdue = r.Replica.Picture, r.Replica.TakenAt, nil, false
 		for _, id := range r.Replica.Nodes {
 			next.Nodes = append(next.Nodes, t.nodeID(id))
 		}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -86,5 +87,49 @@ func TestRestoredStateKeepsThePresentReplicas(t *testing.T) {
 	}
 	if r, ok := v.Replica(ref("app", "a")); !ok || r.Picture != "second" {
 		t.Errorf("got %+v", r)
+	}
+}
+
+// goldenScriptReplicas leaves one instance behind for each kind of report.
+func goldenScriptReplicas(d *driven) {
+	for _, id := range []string{"n1", "n2", "n3"} {
+		d.must(describing(5)(id))
+	}
+	d.must(putService(testService("app", func(s *api.Service) { s.StorageReplicas, s.StorageReplicateEvery = 2, api.Seconds(60) })))
+	say := func(node, id string, change func(*ReplicaReport)) {
+		i, _ := d.View().Instance(ref("app", id))
+		r := ReplicaReport{Replica: api.Replica{Service: "app", ID: id}, Generation: i.Generation, CreatedAt: i.CreatedAt}
+		if have, ok := d.View().Replica(i.Ref()); ok {
+			r.Replica.Revision = have.Revision
+		}
+		change(&r)
+		d.must(Command{ReportReplicas: &ReportReplicas{Node: node, Reports: []ReplicaReport{r}}})
+	}
+	for _, id := range []string{"late", "damaged", "lost", "adopted"} {
+		d.must(putInstance(testInstance("app", id)))
+		d.must(place(Placement{Ref: ref("app", id), Node: "n1", Generation: 1}))
+		d.must(report("n1", seen(ref("app", id), 1, api.StateAsleep)))
+		say("n1", id, func(r *ReplicaReport) {
+			r.Replica.Picture, r.Replica.TakenAt, r.Replica.Nodes = id, at(10), []string{"n2", "n3"}
+		})
+	}
+	say("n1", "late", func(r *ReplicaReport) { r.Replica.Revision = 0 })
+	say("n2", "damaged", func(r *ReplicaReport) { r.Damaged = true })
+	say("n1", "lost", func(r *ReplicaReport) { r.Replica.Overdue = true })
+	d.must(place(Placement{Ref: ref("app", "lost"), Node: "n2", Generation: 2}))
+	say("n2", "lost", func(r *ReplicaReport) {
+		r.Replica.Failover = &api.Failover{At: at(90), From: "one", TakenAt: at(10), Overdue: true}
+	})
+	d.must(Command{Adopt: &Adopt{Ref: ref("app", "adopted"), Node: "n3"}})
+}
+
+func TestWaitsForNamesTheReplica(t *testing.T) {
+	m := replicated(t)
+	for _, c := range [][2]string{{"n1", "it goes on from its replica"}, {"n2", "n2, which has its replica"}} {
+		m.must(Command{NodeStatus: &NodeStatus{ID: c[0], Status: api.NodeDown, At: at(50), Deadline: at(52)}})
+		owner, _ := m.View().Node("n1")
+		if got := m.View().WaitsFor(m.instance(), owner); !strings.Contains(got, c[1]) {
+			t.Errorf("with %s down: %s", c[0], got)
+		}
 	}
 }

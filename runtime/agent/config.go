@@ -111,6 +111,9 @@ type Config struct {
 	Hindrance func(api.Ref) string
 	// FailedOver reports whether an instance has gone on from a replica. It may be nil.
 	FailedOver func(api.Ref) bool
+	// AwaitReplica waits, for a bounded time, until the replicas of an instance have its present data. It
+	// may be nil.
+	AwaitReplica func(context.Context, api.Ref)
 	// Hidden are paths that a program with a root directory of its own does not see: DataDir and other
 	// files of ten's.
 	Hidden []string

@@ -29,23 +29,33 @@ type reports struct {
 	mu      sync.Mutex
 	muted   bool                    // nothing is reported any more: see Agent.StopAll
 	held    map[api.Ref]*api.Report // is reported later: see Agent.WhileAtRest
+	unsaved map[api.Ref]*api.Report // is reported as stopping for now: see supervisor.announce
 	pending map[api.Ref]api.Report
 	flying  map[api.Ref]api.Report // of the batch under way
 }
 
 func newReports(to Reporter, logger *slog.Logger) *reports {
-	return &reports{to: to, logger: logger, kick: make(chan struct{}, 1), held: make(map[api.Ref]*api.Report), pending: make(map[api.Ref]api.Report)}
+	return &reports{
+		to: to, logger: logger, kick: make(chan struct{}, 1),
+		held: map[api.Ref]*api.Report{}, unsaved: map[api.Ref]*api.Report{}, pending: map[api.Ref]api.Report{},
+	}
 }
 
 // put never blocks.
 func (r *reports) put(report api.Report) {
 	r.mu.Lock()
+	defer r.mu.Unlock()
+	if later := r.unsaved[report.Ref]; later != nil && rests(report.Observed.State) {
+		*later = report
+		report.Observed.State = api.StateStopping
+	} else {
+		delete(r.unsaved, report.Ref)
+	}
 	if _, held := r.held[report.Ref]; held {
 		r.held[report.Ref] = &report
 	} else if !r.muted {
 		r.pending[report.Ref] = report
 	}
-	r.mu.Unlock()
 	r.rouse()
 }
 
@@ -88,6 +98,7 @@ func (r *reports) forget(ref api.Ref) {
 	defer r.mu.Unlock()
 	delete(r.pending, ref)
 	delete(r.flying, ref)
+	delete(r.unsaved, ref)
 	if r.held[ref] != nil {
 		r.held[ref] = nil
 	}
@@ -97,7 +108,7 @@ func (r *reports) forget(ref api.Ref) {
 func (r *reports) latest(ref api.Ref) (api.Observed, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if report := r.held[ref]; report != nil {
+	if report := cmp.Or(r.unsaved[ref], r.held[ref]); report != nil {
 		return report.Observed, true
 	}
 	report, ok := r.pending[ref]

@@ -479,8 +479,7 @@ func (s *supervisor) publish() {
 		return
 	}
 	s.saidHere = r.DataHere
-	s.observed.Store(o)
-	s.agent.reports.put(r)
+	s.announce(r)
 }
 
 // complain logs an event that can't be.

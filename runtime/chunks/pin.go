@@ -111,23 +111,53 @@ func (s *Store) Unpin(name string) error {
 	return os.RemoveAll(path)
 }
 
+// Drop removes pins, and without [Grace] their chunks that no other pin has. No call of [Store.Pin] may
+// run meanwhile. While another pin is unreadable, the chunks are left to a sweep.
+func (s *Store) Drop(names []string) error {
+	keep, unsure := s.pinnedExcept(slices.Sorted(slices.Values(names)))
+	for _, name := range names {
+		ids, _ := s.pinned(name) // a sweep finds the chunks of a damaged pin
+		if err := s.Unpin(name); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			if unsure != nil || keep[id] {
+				continue
+			}
+			if _, err := s.removeIf(id, func(fs.FileInfo) bool { return true }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// pinnedExcept returns the chunks of all pins but some.
+func (s *Store) pinnedExcept(sorted []string) (map[ID]bool, error) {
+	names, err := s.Pins("")
+	all := map[ID]bool{}
+	for _, name := range names {
+		if _, skip := slices.BinarySearch(sorted, name); skip {
+			continue
+		}
+		ids, err := s.pinned(name)
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		for _, id := range ids {
+			all[id] = true
+		}
+	}
+	return all, err
+}
+
 // Sweep removes the chunks that have no pin and are older than [Grace], and returns the space that
 // it freed. It removes nothing while a pin is unreadable, and never a file that is no chunk.
 func (s *Store) Sweep(ctx context.Context) (freed int64, err error) {
 	before := s.now().Add(-Grace - renewAfter)
-	names, err := s.Pins("")
+	keep, err := s.pinnedExcept(nil)
 	if err != nil {
 		return 0, fmt.Errorf("sweep chunks: %w", err)
-	}
-	keep := map[ID]bool{}
-	for _, name := range names {
-		ids, err := s.pinned(name)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return 0, fmt.Errorf("sweep chunks: %w", err)
-		}
-		for _, id := range ids {
-			keep[id] = true
-		}
 	}
 	err = s.each(ctx, func(id ID) error {
 		if keep[id] {

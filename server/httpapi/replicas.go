@@ -11,6 +11,7 @@ import (
 type replicaView interface {
 	Replicas() iter.Seq[*api.Replica]
 	ReplicaAt(*api.Instance) string
+	WaitsFor(*api.Instance, *api.Node) string
 }
 
 func (s *Server) listReplicas(c *call) (list[*api.Replica], error) {
@@ -25,4 +26,11 @@ func (s *Server) listReplicas(c *call) (list[*api.Replica], error) {
 func failsOver(view View, svc *api.Service, i *api.Instance, n *api.Node) bool {
 	v, ok := view.(replicaView)
 	return ok && n.Status == api.NodeDown && svc.Disconnect() != api.DisconnectKeep && v.ReplicaAt(i) != ""
+}
+
+func waitsForData(view View, i *api.Instance, n *api.Node) string {
+	if v, ok := view.(replicaView); ok {
+		return v.WaitsFor(i, n)
+	}
+	return api.WaitsFor(n)
 }

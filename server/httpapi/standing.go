@@ -64,7 +64,7 @@ func (s *Server) trouble(i *api.Instance) (api.Trouble, string) {
 	case !known:
 		return api.TroubleLost, "its node is gone"
 	case !n.Reachable() && svc != nil && i.DataAt() == n.ID && i.BoundToData(svc) && !failsOver(v, svc, i, n):
-		return api.TroubleLost, api.WaitsFor(n)
+		return api.TroubleLost, waitsForData(v, i, n)
 	case !n.Reachable():
 		why := fmt.Sprintf("its node %s is %s", n.Name, n.Status)
 		if n.StatusReason != "" {

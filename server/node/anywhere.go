@@ -23,7 +23,7 @@ type anywhere struct {
 }
 
 // Observed knows this node's instances only. The other nodes report theirs to the state.
-func (a anywhere) Observed(ref api.Ref) (api.Observed, bool) { return a.agent.Observed(ref) }
+func (a anywhere) Observed(ref api.Ref) (api.Observed, bool) { return a.agent.Shown(ref) }
 
 func (a anywhere) Wake(ctx context.Context, ref api.Ref) error {
 	return peering.Err(peering.Wake.Do(ctx, a.calls, ref))

@@ -279,7 +279,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
 		Data:    orBackup{failover{&dataFetcher{node: n.consensus, get: n.peers.Client.FetchData, finish: n.mover.Finish, leaseEnded: n.leaseEnded}, n.replicas}, n.backups},
 		Storage: n.storage, Hindrance: n.hindrance, FailedOver: func(ref api.Ref) bool { return n.consensus.View().FailedOver(ref) },
-		Bundles: n.bundles, Snapshots: n.storage,
+		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await,
 		MaxStarts: n.cfg.MaxConcurrentStarts, Now: opts.Now, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {

@@ -25,6 +25,8 @@ type replicaSource struct{ n *Node }
 
 func (s replicaSource) AtRest(ref api.Ref) bool { return s.n.agent.AtRest(ref) }
 
+func (s replicaSource) Observed(ref api.Ref) (api.Observed, bool) { return s.n.agent.Observed(ref) }
+
 func (s replicaSource) WhileStill(ctx context.Context, ref api.Ref, f func(context.Context) error) error {
 	return s.n.agent.WhileStill(ctx, ref, f)
 }
@@ -39,18 +41,22 @@ type replicated struct {
 	replicas *replicas.Keeper
 }
 
-// replicaWait is how long a call to sleep waits for the replica.
-const replicaWait = 10 * time.Second
-
 // Sleep implements peering.Runtime.
 func (r replicated) Sleep(ctx context.Context, ref api.Ref) error {
 	if err := r.local.Sleep(ctx, ref); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, replicaWait)
-	defer cancel()
-	r.replicas.Flush(ctx, ref)
-	return nil
+	r.replicas.Await(ctx, ref)
+	return within.Poll(ctx, func() (bool, error) { return !r.AwaitsReplica(ref), nil })
+}
+
+// RemoveData implements peering.Storage.
+func (r replicated) RemoveData(ctx context.Context, ref api.Ref) ([]api.Leftover, error) {
+	removed, err := r.local.RemoveData(ctx, ref)
+	if err == nil {
+		err = r.replicas.Remove(ctx, ref)
+	}
+	return removed, err
 }
 
 // Exec implements peering.Commands.
@@ -135,7 +141,7 @@ func (f failover) useReplica(ctx context.Context, v *state.View, in *api.Instanc
 	case member && n.Status != api.NodeDown:
 		return false, nil
 	case member && svc.Disconnect() == api.DisconnectKeep:
-		return false, api.Errorf(api.CodeConflict, "%s", api.WaitsFor(n))
+		return false, api.Errorf(api.CodeConflict, "%s", v.WaitsFor(in, n))
 	case !slices.ContainsFunc(holders, (*api.Node).Reachable):
 		return false, api.Errorf(api.CodeConflict, "that node is lost, and the instance %s", api.WaitsFor(holders[0]))
 	case !member:

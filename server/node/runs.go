@@ -65,6 +65,9 @@ func (n *Node) executeRun(ctx context.Context, r *api.Run, stdout, stderr io.Wri
 		err = &runner.NotNowError{Why: err.Error()}
 	}
 	n.replicas.Changed(r.Ref())
+	if started {
+		n.replicas.Await(ctx, r.Ref())
+	}
 	n.awaitDataKnown(ctx, r.Ref())
 	return res, err
 }

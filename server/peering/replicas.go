@@ -14,11 +14,17 @@ type Replicas interface {
 	// Receive stores a stream of chunks.
 	Receive(ctx context.Context, stream io.Reader) error
 	// Hold keeps a picture, safe from a power cut. The error has api.CodeNotFound if a chunk is missing.
-	Hold(ctx context.Context, picture chunks.ID) error
+	Hold(ctx context.Context, ref api.Ref, picture chunks.ID) error
 	// Chunk returns the content of a chunk.
 	Chunk(id chunks.ID) ([]byte, error)
 	// Problems names the services whose instances on this node lack replicas.
 	Problems() []api.Health
+}
+
+// Picture names a picture of an instance's data.
+type Picture struct {
+	Ref api.Ref   `json:"ref"`
+	ID  chunks.ID `json:"id"`
 }
 
 // Replicas of instances' data.
@@ -26,8 +32,8 @@ var (
 	SendReplica = atNode("POST /replicas/chunks", nodes, func(ctx context.Context, r request, in Upload) (Empty, error) {
 		return Empty{}, r.Replicas.Receive(ctx, in.Body)
 	})
-	HoldReplica = atNode("POST /replicas/hold", nodes, func(ctx context.Context, r request, picture chunks.ID) (Empty, error) {
-		return Empty{}, r.Replicas.Hold(ctx, picture)
+	HoldReplica = atNode("POST /replicas/hold", nodes, func(ctx context.Context, r request, in Picture) (Empty, error) {
+		return Empty{}, r.Replicas.Hold(ctx, in.Ref, in.ID)
 	})
 	ReplicaProblems = everywhere("POST /replicas/problems", nodes, func(_ context.Context, r request, _ Empty) ([]api.Health, error) {
 		return r.Replicas.Problems(), nil

@@ -14,8 +14,12 @@ import (
 	"github.com/tenement-fleet/tenement/server/peering"
 )
 
-// lateAfter is how long a picture may be due before that is a problem.
-const lateAfter = time.Minute
+const (
+	// lateAfter is how long a picture may be due before that is a problem.
+	lateAfter = time.Minute
+	// lossShown is how long a failover from an overdue replica is a problem.
+	lossShown = time.Hour
+)
 
 // Describe and Collect export these, by service.
 var (
@@ -37,7 +41,9 @@ func (k *Keeper) AddTo(u *api.Storage, ref api.Ref) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	p, now := k.progressOf(v, in), k.cfg.Now()
-	p.observe(in, k.active(in), now)
+	if k.observe(p, in); k.active(in) {
+		p.fallBehind(now)
+	}
 	u.ReplicaAge = api.Duration(p.age(now))
 }
 
@@ -82,7 +88,7 @@ func (k *Keeper) summaries() map[string]summary {
 // problemOf says what is wrong with an instance's replicas, if anything. The caller holds mu.
 func (k *Keeper) problemOf(v *state.View, in *api.Instance, p *progress, want, candidates int) api.Health {
 	have := len(slices.DeleteFunc(v.Holders(in), func(n *api.Node) bool { return !n.Reachable() }))
-	late := !p.due.IsZero() && k.cfg.Now().Sub(p.due) > lateAfter
+	late := p.isLate(k.cfg.Now()) || recordOf(v, in.Ref()).Overdue
 	why := "sending takes long"
 	if p.err != nil {
 		why = p.err.Error()
@@ -102,14 +108,47 @@ func (k *Keeper) problemOf(v *state.View, in *api.Instance, p *progress, want, c
 // Problems implements peering.Replicas.
 func (k *Keeper) Problems() (problems []api.Health) {
 	for service, s := range k.summaries() {
-		if s.lacking > 1 {
-			s.problem.Reason += fmt.Sprintf(" (and %d more on its server)", s.lacking-1)
-		}
+		s.problem.Reason += andMore(s.lacking)
 		if s.problem.About = "service " + service; s.lacking > 0 {
 			problems = append(problems, s.problem)
 		}
 	}
+	return append(problems, k.failoverProblems()...)
+}
+
+// failoverProblems names, for each service, an instance here that can't go on from its replica, and one
+// that has lately gone on from an overdue replica.
+func (k *Keeper) failoverProblems() (problems []api.Health) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	v, count := k.cfg.State.View(), map[[2]string]int{}
+	kind := func(h api.Health) [2]string { return [2]string{h.About, string(h.State)} }
+	for in := range v.InstancesOn(k.cfg.State.ID()) {
+		var h api.Health
+		switch stuck, f := k.stuck[in.Ref()], recordOf(v, in.Ref()).Failover; {
+		case stuck.holdsUp(in):
+			h.State, h.Reason = "bad replica", fmt.Sprintf("%s can't start: %v", in.Ref(), stuck.err)
+		case f != nil && f.Overdue && k.cfg.Now().Sub(f.At) < lossShown:
+			h.State, h.Reason = "lost writes", fmt.Sprintf("%s %s; if that server comes back, see 'ten storage diff %[1]s'", in.Ref(), f)
+		default:
+			continue
+		}
+		h.About = "service " + in.Service
+		if count[kind(h)]++; count[kind(h)] == 1 {
+			problems = append(problems, h)
+		}
+	}
+	for i, h := range problems {
+		problems[i].Reason += andMore(count[kind(h)])
+	}
 	return problems
+}
+
+func andMore(count int) string {
+	if count < 2 {
+		return ""
+	}
+	return fmt.Sprintf(" (and %d more on its server)", count-1)
 }
 
 // ClusterProblems returns the problems of all servers that answer within a time.

@@ -1,7 +1,6 @@
 package replicas
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +16,7 @@ import (
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/runtime/chunks"
 	"github.com/tenement-fleet/tenement/runtime/replica"
+	"github.com/tenement-fleet/tenement/server/peering"
 )
 
 const (
@@ -41,23 +41,19 @@ func (k *Keeper) Receive(ctx context.Context, stream io.Reader) error {
 func (k *Keeper) Chunk(id chunks.ID) ([]byte, error) { return k.chunks.Get(id) }
 
 // Hold implements peering.Replicas.
-func (k *Keeper) Hold(ctx context.Context, picture chunks.ID) error {
-	pin := pinOf(picture.String())
-	unlock, err := k.pinning.Lock(ctx, pin)
-	if err != nil {
-		return err
-	}
-	defer unlock()
+func (k *Keeper) Hold(ctx context.Context, ref api.Ref, picture chunks.ID) error {
+	k.pinning.RLock()
+	defer k.pinning.RUnlock()
 	p, err := replica.Open(ctx, picture, k.source(nil))
 	if err == nil {
-		err = k.chunks.Pin(pin, p.Chunks())
+		err = k.chunks.Pin(pinOf(picture.String()), p.Chunks())
 	}
 	if errors.Is(err, chunks.ErrMissing) {
 		return api.Errorf(api.CodeNotFound, "hold replica: %w", err)
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.held[pin] = k.cfg.Now()
+	k.held[peering.Picture{Ref: ref, ID: picture}] = k.cfg.Now()
 	return err
 }
 
@@ -77,6 +73,16 @@ func (k *Keeper) source(holders []*api.Node) replica.SourceFunc {
 	}
 }
 
+// failure is why an instance could not go on from its replica.
+type failure struct {
+	generation uint64
+	err        error
+}
+
+func (f failure) holdsUp(in *api.Instance) bool {
+	return f.err != nil && f.generation == in.Generation && in.DataNode != ""
+}
+
 // Restore fills the empty directory dir from the replica of in, an instance of v, and records that.
 func (k *Keeper) Restore(ctx context.Context, v *state.View, in *api.Instance, dir string) error {
 	r, from := recordOf(v, in.Ref()), k.source(v.Holders(in))
@@ -94,16 +100,20 @@ func (k *Keeper) Restore(ctx context.Context, v *state.View, in *api.Instance, d
 		err = replica.Restore(ctx, p, from, root, replica.RestoreOptions{Room: k.cfg.Room})
 	}
 	if err != nil {
-		return fmt.Errorf("restore replica: %w; if this lasts, start the lost server again or restore a backup", err)
+		err = fmt.Errorf("restore replica: %w; if this lasts, start the lost server again, or use 'ten restore %s' or 'ten storage adopt'", err, in.Ref())
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.stuck[in.Ref()] = failure{in.Generation, err}
+		return err
 	}
-	r.Failover = &api.Failover{At: k.cfg.Now().UTC(), From: in.DataNode, TakenAt: r.TakenAt}
+	r.Failover = &api.Failover{At: k.cfg.Now().UTC(), From: in.DataNode, TakenAt: r.TakenAt, Overdue: r.Overdue}
 	if n, ok := v.Node(in.DataNode); ok {
 		r.Failover.From = n.Name
 	}
 	if err := k.report(ctx, in, r); err != nil {
 		return err
 	}
-	k.cfg.Logger.Warn("an instance goes on from a replica", "instance", in.Ref(), "former_node", r.Failover.From, "taken_at", r.TakenAt)
+	k.cfg.Logger.Warn("an instance goes on from a replica", "instance", in.Ref(), "former_node", r.Failover.From, "taken_at", r.TakenAt, "overdue", r.Overdue)
 	return nil
 }
 
@@ -117,7 +127,7 @@ func (k *Keeper) keepClean(ctx context.Context) {
 			verified = k.cfg.Now()
 			_, err = k.chunks.Verify(ctx)
 		}
-		if err = errors.Join(err, within.Limit(ctx, cleanEvery, k.clean)); err != nil && ctx.Err() == nil {
+		if err = errors.Join(err, k.clean(ctx)); err != nil && ctx.Err() == nil {
 			k.cfg.Logger.Warn("replicas could not be checked and cleaned up", "error", err)
 		}
 	}
@@ -126,26 +136,16 @@ func (k *Keeper) keepClean(ctx context.Context) {
 // clean removes what no record needs, and reports incomplete replicas. A node that is behind or cut
 // off does neither.
 func (k *Keeper) clean(ctx context.Context) error {
-	before := k.cfg.Now().Add(-recordWithin)
-	v, err := k.cfg.State.ConsistentView(ctx)
-	if err != nil {
+	ctx, cancel := context.WithTimeout(ctx, cleanEvery)
+	defer cancel()
+	v, err := k.drop(ctx, api.Ref{})
+	if v == nil {
 		return err
 	}
-	recorded := map[string]bool{}
 	var damaged []state.ReplicaReport
 	for r := range v.Replicas() {
-		if !slices.Contains(r.Nodes, k.cfg.State.ID()) {
-			continue
-		}
-		recorded[pinOf(r.Picture)] = true
-		if canResend(v, r.Ref()) && !k.chunks.Complete(pinOf(r.Picture)) {
+		if slices.Contains(r.Nodes, k.cfg.State.ID()) && canResend(v, r.Ref()) && !k.chunks.Complete(pinOf(r.Picture)) {
 			damaged = append(damaged, state.ReplicaReport{Replica: *r, Damaged: true})
-		}
-	}
-	pins, err := k.chunks.Pins(pinPrefix)
-	for _, pin := range pins {
-		if !recorded[pin] {
-			err = errors.Join(err, k.unpin(ctx, pin, before))
 		}
 	}
 	for batch := range slices.Chunk(damaged, reportMost) {
@@ -153,7 +153,7 @@ func (k *Keeper) clean(ctx context.Context) error {
 		err = errors.Join(err, k.cfg.State.ReportReplicas(ctx, batch))
 	}
 	k.mu.Lock()
-	maps.DeleteFunc(k.held, func(_ string, at time.Time) bool { return at.Before(before) })
+	maps.DeleteFunc(k.stuck, func(ref api.Ref, f failure) bool { in, ok := v.Instance(ref); return !ok || !f.holdsUp(in) })
 	k.mu.Unlock()
 	_, sweepErr := k.chunks.Sweep(ctx)
 	return errors.Join(err, sweepErr, k.removeBases(v))
@@ -170,20 +170,56 @@ func canResend(v *state.View, ref api.Ref) bool {
 	return ok && n.Reachable()
 }
 
-// unpin removes a pin that was last asked for before a time.
-func (k *Keeper) unpin(ctx context.Context, pin string, before time.Time) error {
-	unlock, err := k.pinning.Lock(ctx, pin)
-	if err != nil {
-		return err
-	}
-	defer unlock()
-	k.mu.Lock()
-	asked := cmp.Or(k.held[pin], k.opened)
-	k.mu.Unlock()
-	if !asked.Before(before) {
+// Remove deletes the replicas of a removed instance from this node's disk.
+func (k *Keeper) Remove(ctx context.Context, ref api.Ref) error {
+	if pins, _ := k.chunks.Pins(pinPrefix); len(pins) == 0 { // clean logs why they can't be listed
 		return nil
 	}
-	return k.chunks.Unpin(pin)
+	_, err := k.drop(ctx, ref)
+	return err
+}
+
+// drop removes the pictures that are in no record and wait for none. Those of a removed instance need not
+// wait. It returns the newest state, or nil if there is no leader.
+func (k *Keeper) drop(ctx context.Context, removed api.Ref) (*state.View, error) {
+	unlock, err := k.dropping.Lock(ctx, struct{}{})
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	now := k.cfg.Now()
+	v, err := k.cfg.State.ConsistentView(ctx)
+	if err != nil {
+		return nil, err
+	}
+	_, again := v.Instance(removed)
+	k.pinning.Lock()
+	defer k.pinning.Unlock()
+	needed := map[string]bool{}
+	for r := range v.Replicas() {
+		if slices.Contains(r.Nodes, k.cfg.State.ID()) {
+			needed[pinOf(r.Picture)] = true
+		}
+	}
+	k.mu.Lock()
+	maps.DeleteFunc(k.held, func(p peering.Picture, at time.Time) bool {
+		return now.Sub(at) > recordWithin || p.Ref == removed && !again && at.Before(now)
+	})
+	for p := range k.held {
+		needed[pinOf(p.ID.String())] = true
+	}
+	k.mu.Unlock()
+	if now.Sub(k.opened) > recordWithin {
+		k.inherited = nil
+	}
+	for _, pin := range k.inherited {
+		needed[pin] = true
+	}
+	pins, err := k.chunks.Pins(pinPrefix)
+	if pins = slices.DeleteFunc(pins, func(pin string) bool { return needed[pin] }); len(pins) == 0 {
+		return v, err
+	}
+	return v, errors.Join(err, k.chunks.Drop(pins))
 }
 
 // removeBases removes the page hashes of instances that this node no longer replicates.

@@ -40,6 +40,8 @@ type State interface {
 type Instances interface {
 	// AtRest reports whether neither the program nor a command of an instance runs.
 	AtRest(ref api.Ref) bool
+	// Observed returns what this node knows of an instance. The state learns it later.
+	Observed(ref api.Ref) (api.Observed, bool)
 	// WhileStill calls f while nothing can change the data.
 	WhileStill(ctx context.Context, ref api.Ref, f func(context.Context) error) error
 	// ReadData ends f before the directory is replaced.
@@ -65,26 +67,33 @@ type Keeper struct {
 	limit  *replica.Limit
 	sent   prometheus.Counter
 	opened time.Time
-	kick   chan struct{} // capacity 1
 
-	sending keylock.Locks[api.Ref]
-	pinning keylock.Locks[string]
+	// Whole copies have their own senders, so the repairs after the loss of a node hold up no changes.
+	changes, copies *queue
+
+	sending   keylock.Locks[api.Ref]
+	pinning   sync.RWMutex            // excludes new pins while chunks are dropped
+	dropping  keylock.Locks[struct{}] // guards inherited
+	inherited []string                // the last process's pins, whose records may still come
 
 	mu      sync.Mutex
 	own     map[api.Ref]*progress
-	refused map[string]refusal   // by node
-	held    map[string]time.Time // when each recent pin was asked for
+	refused map[string]refusal            // by node
+	held    map[peering.Picture]time.Time // when each recent pin was asked for
+	stuck   map[api.Ref]failure           // the last restore, if it has failed
 }
 
 // New returns a keeper. It writes nothing yet.
 func New(cfg Config) *Keeper {
+	store := chunks.New(cfg.Dir, cfg.Now)
+	inherited, _ := store.Pins(pinPrefix) // clean logs why they can't be listed
 	return &Keeper{
-		cfg: cfg, chunks: chunks.New(cfg.Dir, cfg.Now), limit: replica.NewLimit(sendRate), opened: cfg.Now(),
+		cfg: cfg, chunks: store, inherited: inherited, limit: replica.NewLimit(sendRate), opened: cfg.Now(),
 		sent: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "tenement_replica_sent_bytes_total", Help: "Bytes that this node has sent to replicas.",
 		}),
-		kick: make(chan struct{}, 1),
-		own:  map[api.Ref]*progress{}, refused: map[string]refusal{}, held: map[string]time.Time{},
+		changes: newQueue(), copies: newQueue(),
+		own: map[api.Ref]*progress{}, refused: map[string]refusal{}, held: map[peering.Picture]time.Time{}, stuck: map[api.Ref]failure{},
 	}
 }
 
@@ -93,6 +102,8 @@ func (k *Keeper) Run(ctx context.Context) {
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	loops.Go(func() { k.keepClean(ctx) })
+	loops.Go(func() { k.changes.run(ctx, changesAtOnce, k.replicate) })
+	loops.Go(func() { k.copies.run(ctx, copiesAtOnce, k.replicate) })
 	k.watch(ctx)
 }
 
@@ -106,11 +117,15 @@ func recordOf(v *state.View, ref api.Ref) api.Replica {
 	return api.Replica{Service: ref.Service, ID: ref.ID}
 }
 
+func reportOf(in *api.Instance, r api.Replica) state.ReplicaReport {
+	return state.ReplicaReport{Replica: r, Generation: in.Generation, CreatedAt: in.CreatedAt}
+}
+
 // report writes a record as the node of an instance. Consensus joins concurrent writes in one entry.
 func (k *Keeper) report(ctx context.Context, in *api.Instance, r api.Replica) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := k.cfg.State.ReportReplicas(ctx, []state.ReplicaReport{{Replica: r, Generation: in.Generation, CreatedAt: in.CreatedAt}})
+	err := k.cfg.State.ReportReplicas(ctx, []state.ReplicaReport{reportOf(in, r)})
 	if err != nil {
 		return err
 	}

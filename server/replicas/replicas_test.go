@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,22 +44,39 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-// holderState is the state as the node "holder" has it.
-type holderState struct {
+// nodeState is the state as one node has it.
+type nodeState struct {
 	*state.Store
-	t *testing.T
+	t        *testing.T
+	id       string
+	applying *sync.Mutex
 }
 
-func (s holderState) ID() string { return "holder" }
+// placed returns the state of the node "holder". The tenant sleeps on the node "owner".
+func placed(t *testing.T) nodeState {
+	s := nodeState{state.New(), t, "holder", new(sync.Mutex)}
+	s.do(state.Command{PutService: &state.PutService{Service: api.Service{Name: "app", MaxInstances: 1, StorageReplicas: 1}}})
+	for _, id := range []string{"owner", "holder"} {
+		s.do(state.Command{DescribeNode: &state.DescribeNode{Node: api.Node{ID: id, Name: id, StateVersion: state.StateVersion}}})
+	}
+	s.do(state.Command{PutInstance: &state.PutInstance{Instance: api.Instance{Service: "app", ID: "a"}}})
+	s.do(state.Command{Place: &state.Place{Placements: []state.Placement{{Ref: tenant, Node: "owner", Generation: 1}}}})
+	s.do(state.Command{Report: &state.Report{Node: "owner", Reports: []api.Report{{Ref: tenant, Observed: api.Observed{State: api.StateAsleep, Generation: 1}}}}})
+	return s
+}
 
-func (s holderState) ConsistentView(context.Context) (*state.View, error) { return s.View(), nil }
+func (s nodeState) ID() string { return s.id }
 
-func (s holderState) ReportReplicas(_ context.Context, reports []state.ReplicaReport) error {
+func (s nodeState) ConsistentView(context.Context) (*state.View, error) { return s.View(), nil }
+
+func (s nodeState) ReportReplicas(_ context.Context, reports []state.ReplicaReport) error {
 	s.do(state.Command{ReportReplicas: &state.ReportReplicas{Node: s.ID(), Reports: reports}})
 	return nil
 }
 
-func (s holderState) do(c state.Command) {
+func (s nodeState) do(c state.Command) {
+	s.applying.Lock()
+	defer s.applying.Unlock()
 	b, err := c.Encode()
 	must(s.t, err)
 	results, err := s.Apply(state.Entry(b))
@@ -74,7 +92,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestCleanKeepsWhatIsRecorded(t *testing.T) {
-	ctx, now, s, ref := t.Context(), time.Now(), holderState{state.New(), t}, api.Ref{Service: "app", ID: "a"}
+	ctx, now, s, ref := t.Context(), time.Now(), placed(t), tenant
 	k := New(Config{Dir: t.TempDir(), State: s, Now: func() time.Time { return now }, Logger: slog.New(slog.DiscardHandler)})
 	hold := func(text string) chunks.ID {
 		root, err := os.OpenRoot(t.TempDir())
@@ -85,13 +103,9 @@ func TestCleanKeepsWhatIsRecorded(t *testing.T) {
 			return k.Receive(ctx, bytes.NewReader(c.AppendFrame(nil)))
 		}), replica.CaptureOptions{})
 		must(t, err)
-		must(t, k.Hold(ctx, p.ID))
+		must(t, k.Hold(ctx, ref, p.ID))
 		return p.ID
 	}
-	s.do(state.Command{PutService: &state.PutService{Service: api.Service{Name: "app", MaxInstances: 1, StorageReplicas: 1}}})
-	s.do(state.Command{DescribeNode: &state.DescribeNode{Node: api.Node{ID: "owner", Name: "owner", StateVersion: state.StateVersion}}})
-	s.do(state.Command{PutInstance: &state.PutInstance{Instance: api.Instance{Service: "app", ID: "a"}}})
-	s.do(state.Command{Place: &state.Place{Placements: []state.Placement{{Ref: ref, Node: "owner", Generation: 1}}}})
 	old, recorded := hold("old"), hold("recorded")
 	s.do(state.Command{ReportReplicas: &state.ReportReplicas{Node: "owner", Reports: []state.ReplicaReport{
 		{Generation: 1, Replica: api.Replica{Service: "app", ID: "a", Picture: recorded.String(), Nodes: []string{"holder"}}},
@@ -102,7 +116,7 @@ func TestCleanKeepsWhatIsRecorded(t *testing.T) {
 	if !k.chunks.Complete(pinOf(recorded.String())) || !k.chunks.Complete(pinOf(coming.String())) {
 		t.Error("a picture that is needed was removed")
 	}
-	if err := k.Hold(ctx, old); api.CodeOf(err) != api.CodeNotFound {
+	if err := k.Hold(ctx, ref, old); api.CodeOf(err) != api.CodeNotFound {
 		t.Errorf("the old picture is still there: %v", err)
 	}
 

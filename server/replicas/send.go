@@ -92,9 +92,21 @@ type sending struct {
 // errHolder wraps the failure of a chosen node.
 var errHolder = errors.New("send replica")
 
-func (s *sending) run(ctx context.Context) error {
+func (s *sending) run(ctx context.Context, ref api.Ref) error {
+	unlock, err := s.sending.Lock(ctx, ref)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	v := s.cfg.State.View()
+	in, svc, ok := s.owned(v, ref)
+	if !ok {
+		return api.Errorf(api.CodeConflict, "replicate %s: it has left this server", ref)
+	}
+	s.in, s.want, s.record = in, svc.StorageReplicas, recordOf(v, ref)
+	s.takenAt, s.active = s.cfg.Now(), !s.cfg.Instances.AtRest(ref)
 	opened := false
-	err := s.cfg.Instances.ReadData(ctx, s.in.Ref(), func(ctx context.Context, root *os.Root) error {
+	err = s.cfg.Instances.ReadData(ctx, s.in.Ref(), func(ctx context.Context, root *os.Root) error {
 		opened = true
 		return s.sendSomewhere(ctx, root)
 	})
@@ -147,10 +159,10 @@ func (s *sending) send(ctx context.Context, root *os.Root, base *replica.Picture
 	if err != nil {
 		return err
 	}
-	news := p.ID.String() != s.record.Picture || misplaced(&s.record, s.want, s.to)
+	news := p.ID.String() != s.record.Picture || s.record.Overdue || misplaced(&s.record, s.want, s.to)
 	if news {
 		err = s.toEach(ctx, func(ctx context.Context, node string) error {
-			return peering.Err(peering.HoldReplica.At(ctx, s.cfg.Calls, node, p.ID))
+			return peering.Err(peering.HoldReplica.At(ctx, s.cfg.Calls, node, peering.Picture{Ref: s.in.Ref(), ID: p.ID}))
 		})
 	}
 	if err == nil && p != base {

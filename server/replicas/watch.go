@@ -2,9 +2,7 @@ package replicas
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -18,6 +16,10 @@ const (
 	// Looking for work takes at most 1/lookShare of a processor.
 	lookShare = 50
 
+	// awaitMost bounds the wait for a picture, and markMost the write that calls a replica overdue.
+	awaitMost = 10 * time.Second
+	markMost  = 2 * time.Second
+
 	retryFirst = 250 * time.Millisecond
 	retryMost  = 30 * time.Second
 )
@@ -25,14 +27,23 @@ const (
 // progress is how far the replicas of one instance here have come. Keeper.mu guards it.
 type progress struct {
 	seen    sighting
-	wanted  bool      // a picture is due, whatever the time
-	queued  bool      // a sender has it, or will
+	wanted  bool     // a picture is due, whatever the time
+	next    *attempt // waits for a sender, or for the end of current
+	current *attempt
 	empty   bool      // the last attempt found nothing to keep
 	behind  time.Time // since when the data may differ from the replica; zero if they don't
 	due     time.Time // since when a picture is due; zero if none is
 	err     error     // of the last attempt
 	backoff time.Duration
 	retryAt time.Time
+}
+
+// attempt is one picture on its way.
+type attempt struct {
+	queue   *queue
+	awaited bool
+	done    chan struct{}
+	failed  bool // is set before done is closed
 }
 
 // sighting changes whenever the program of an instance has started or ended.
@@ -48,53 +59,43 @@ func (p *progress) fallBehind(now time.Time) {
 	}
 }
 
-// observe takes in the last report of an instance, and whether anything of it runs.
-func (p *progress) observe(in *api.Instance, active bool, now time.Time) {
-	seen := sighting{in.Generation, in.Observed.Since.UnixNano(), in.Observed.NoData}
-	if seen != p.seen {
-		p.wanted = p.wanted || !in.State().Live() || seen.generation != p.seen.generation || seen.noData != p.seen.noData
-		p.seen, p.empty = seen, false
-		p.fallBehind(now)
-	}
-	if active {
-		p.fallBehind(now)
-	}
+func sightingOf(in *api.Instance, o *api.Observed) sighting {
+	return sighting{in.Generation, o.Since.UnixNano(), o.NoData}
 }
+
+// observe takes in what has become of an instance, and reports whether its program runs. The caller
+// holds mu.
+func (k *Keeper) observe(p *progress, in *api.Instance) (live bool) {
+	o, _ := k.cfg.Instances.Observed(in.Ref())
+	if seen := sightingOf(in, &o); seen != p.seen {
+		p.wanted = p.wanted || !o.State.Live() || seen.generation != p.seen.generation || seen.noData != p.seen.noData
+		p.seen, p.empty = seen, false
+		p.fallBehind(k.cfg.Now())
+	}
+	return o.State.Live()
+}
+
+func (p *progress) isLate(now time.Time) bool { return !p.due.IsZero() && now.Sub(p.due) > lateAfter }
 
 // isDue reports whether the data need a new picture.
 func (p *progress) isDue(active bool, every time.Duration, now time.Time) bool {
 	return p.wanted || !p.behind.IsZero() && (!active || now.Sub(p.behind) >= every)
 }
 
-// watch hands the instances that need a picture to senders, oldest first. Whole copies have their own
-// senders, so the repairs after the loss of a node hold up no changes.
+// watch hands the instances that need a picture to the senders.
 func (k *Keeper) watch(ctx context.Context) {
-	var senders sync.WaitGroup
-	defer senders.Wait()
-	send := func(q *queue, refs []api.Ref) {
-		for range q.add(refs) {
-			senders.Go(func() {
-				for ref, ok := q.next(); ok && ctx.Err() == nil; ref, ok = q.next() {
-					k.Flush(ctx, ref)
-					k.update(ref, func(p *progress) { p.queued = false })
-				}
-			})
-		}
-	}
-	changes, copies := &queue{most: changesAtOnce}, &queue{most: copiesAtOnce}
 	for {
 		v, began := k.cfg.State.View(), time.Now()
-		changed, whole, watching := k.look(v)
-		send(changes, changed)
-		send(copies, whole)
+		late, watching := k.look()
+		pause := min(time.Second, max(lookPause, lookShare*time.Since(began)))
+		k.markOverdue(ctx, late...)
 		var tick <-chan time.Time
 		if watching {
 			tick = time.After(lookEvery)
 		}
-		within.Pause(ctx, min(time.Second, max(lookPause, lookShare*time.Since(began))))
+		within.Pause(ctx, pause)
 		select {
 		case <-v.Changed():
-		case <-k.kick:
 		case <-tick:
 		case <-ctx.Done():
 			return
@@ -102,36 +103,25 @@ func (k *Keeper) watch(ctx context.Context) {
 	}
 }
 
-// queue holds the instances that wait for a sender.
-type queue struct {
-	most int // senders
-
-	mu      sync.Mutex
-	refs    []api.Ref
-	senders int
-}
-
-// add returns how many senders the caller has to start.
-func (q *queue) add(refs []api.Ref) int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.refs = append(q.refs, refs...)
-	more := min(len(refs), q.most-q.senders)
-	q.senders += more
-	return more
-}
-
-// next returns false when the calling sender has to end.
-func (q *queue) next() (ref api.Ref, ok bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if len(q.refs) == 0 {
-		q.refs = nil
-		q.senders--
-		return ref, false
+// markOverdue tells the state that replicas lack changes, so that a failover can say so.
+func (k *Keeper) markOverdue(ctx context.Context, refs ...api.Ref) {
+	var reports []state.ReplicaReport
+	v := k.cfg.State.View()
+	for _, ref := range refs {
+		r := recordOf(v, ref)
+		if in, _, ok := k.owned(v, ref); ok && r.Picture != "" && !r.Overdue && len(reports) < reportMost {
+			r.Overdue, r.Failover = true, nil
+			reports = append(reports, reportOf(in, r))
+		}
 	}
-	ref, q.refs = q.refs[0], q.refs[1:]
-	return ref, true
+	if len(reports) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, markMost)
+	defer cancel()
+	if err := k.cfg.State.ReportReplicas(ctx, reports); err != nil { // a later look repeats it
+		k.cfg.Logger.Debug("replicas not marked as overdue", "error", err)
+	}
 }
 
 // inUse reports whether any service wants replicas.
@@ -154,51 +144,78 @@ func (k *Keeper) owned(v *state.View, ref api.Ref) (*api.Instance, *api.Service,
 	return in, svc, ok && in.Node == k.cfg.State.ID() && in.DataAt() == in.Node && in.Observed != nil
 }
 
-// look returns the instances that have become due, and whether this node replicates any.
-func (k *Keeper) look(v *state.View) (changed, whole []api.Ref, watching bool) {
+// look queues the instances that have become due. It returns those whose changes are late, and whether
+// this node replicates any.
+func (k *Keeper) look() (late []api.Ref, watching bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	maps.DeleteFunc(k.own, func(ref api.Ref, _ *progress) bool { _, _, ok := k.owned(v, ref); return !ok })
-	self, ok := v.Node(k.cfg.State.ID())
-	if !ok || !inUse(v) {
-		return nil, nil, false
+	v := k.cfg.State.View()
+	for ref, p := range k.own {
+		if _, _, ok := k.owned(v, ref); !ok {
+			if delete(k.own, ref); p.next != nil {
+				close(p.next.done)
+			}
+		}
+	}
+	if !inUse(v) {
+		return nil, false
 	}
 	now, others := k.cfg.Now(), k.candidates(v)
-	for in := range v.InstancesOn(self.ID) {
+	for in := range v.InstancesOn(k.cfg.State.ID()) {
 		_, svc, ok := k.owned(v, in.Ref())
 		if !ok {
 			continue
 		}
 		p, r, active := k.progressOf(v, in), recordOf(v, in.Ref()), k.active(in)
-		if p.observe(in, active, now); p.queued || now.Before(p.retryAt) {
-			continue
+		if sightingOf(in, in.Observed) != p.seen {
+			k.observe(p, in)
 		}
-		repair := !p.empty && needsRepair(v, &r, svc.StorageReplicas, self, others)
-		if !p.isDue(active, svc.ReplicateEvery().Std(), now) && !repair {
+		if active {
+			p.fallBehind(now)
+		}
+		changed := p.isDue(active, svc.ReplicateEvery().Std(), now) || r.Overdue
+		if changed && p.isLate(now) && !p.behind.IsZero() {
+			late = append(late, in.Ref())
+		}
+		switch {
+		case p.next != nil || p.current != nil || now.Before(p.retryAt):
+		case !p.empty && k.needsRepair(v, &r, svc.StorageReplicas, others):
+			k.ask(k.copies, in.Ref(), false)
+		case changed:
+			k.ask(k.changes, in.Ref(), false)
+		default:
 			p.due, p.err = time.Time{}, nil
-			continue
-		}
-		if p.queued = true; p.due.IsZero() {
-			p.due = now
-		}
-		if repair {
-			whole = append(whole, in.Ref())
-		} else {
-			changed = append(changed, in.Ref())
 		}
 	}
-	return changed, whole, len(k.own) > 0
+	return late, len(k.own) > 0
+}
+
+// ask returns an attempt that has yet to begin. The caller holds mu.
+func (k *Keeper) ask(q *queue, ref api.Ref, awaited bool) *attempt {
+	p := k.own[ref]
+	if p.due.IsZero() {
+		p.due = k.cfg.Now()
+	}
+	if p.next == nil {
+		p.next = &attempt{queue: q, done: make(chan struct{})}
+	}
+	if p.current == nil && !p.next.awaited {
+		p.next.queue.add(ref, awaited)
+	}
+	p.next.awaited = p.next.awaited || awaited
+	return p.next
 }
 
 // needsRepair reports whether unchanged data should go to other nodes. A holder that has left for a
 // restart keeps its place.
-func needsRepair(v *state.View, r *api.Replica, want int, self *api.Node, others []*api.Node) bool {
+func (k *Keeper) needsRepair(v *state.View, r *api.Replica, want int, others []*api.Node) bool {
 	for _, id := range r.Nodes {
 		if n, ok := v.Node(id); ok && n.Status == api.NodeLeft {
 			others = append(slices.Clip(others), n)
 		}
 	}
-	return misplaced(r, want, choose(r, want, self, others))
+	self, ok := v.Node(k.cfg.State.ID())
+	return ok && misplaced(r, want, choose(r, want, self, others))
 }
 
 func (k *Keeper) active(in *api.Instance) bool { return !k.cfg.Instances.AtRest(in.Ref()) }
@@ -214,49 +231,81 @@ func (k *Keeper) progressOf(v *state.View, in *api.Instance) *progress {
 	return p
 }
 
-func (k *Keeper) update(ref api.Ref, change func(*progress)) {
+// Changed asks for a picture soon, because something other than the program has used the data.
+func (k *Keeper) Changed(ref api.Ref) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p := k.own[ref]; p != nil {
-		change(p)
-	}
-}
-
-// Changed asks for a picture soon, because something other than the program has used the data.
-func (k *Keeper) Changed(ref api.Ref) {
-	k.update(ref, func(p *progress) {
 		p.wanted, p.empty = true, false
 		p.fallBehind(k.cfg.Now())
-		select {
-		case k.kick <- struct{}{}:
-		default:
-		}
-	})
+		k.catchUp(ref)
+	}
 }
 
-// Flush makes one attempt to bring an instance's replicas up to date. A failure is tried again later.
-func (k *Keeper) Flush(ctx context.Context, ref api.Ref) {
-	unlock, err := k.sending.Lock(ctx, ref)
-	if err != nil {
+// Await waits until an instance's replicas have its present data. After a failed attempt or ten seconds,
+// it marks them as overdue instead. The sending goes on.
+func (k *Keeper) Await(ctx context.Context, ref api.Ref) {
+	k.mu.Lock()
+	a := k.catchUp(ref)
+	k.mu.Unlock()
+	if a == nil {
 		return
 	}
-	defer unlock()
+	select {
+	case <-a.done:
+		if a.failed {
+			k.markOverdue(ctx, ref)
+		}
+	case <-time.After(awaitMost):
+		k.markOverdue(ctx, ref)
+	case <-ctx.Done():
+	}
+}
+
+// catchUp returns the attempt that covers an instance's present data; nil if it needs none. The caller
+// holds mu.
+func (k *Keeper) catchUp(ref api.Ref) *attempt {
 	v := k.cfg.State.View()
 	in, svc, ok := k.owned(v, ref)
 	if !ok {
+		return nil
+	}
+	p, r := k.progressOf(v, in), recordOf(v, ref)
+	repair := p.current == nil && k.needsRepair(v, &r, svc.StorageReplicas, k.candidates(v))
+	switch live := k.observe(p, in); {
+	case repair:
+		return k.ask(k.copies, ref, true)
+	case live || p.wanted || p.current == nil && !p.behind.IsZero():
+		return k.ask(k.changes, ref, true)
+	default:
+		return p.current
+	}
+}
+
+// replicate makes the attempt that waits for a sender, if there is one.
+func (k *Keeper) replicate(ctx context.Context, ref api.Ref) {
+	k.mu.Lock()
+	p := k.own[ref]
+	if p == nil || p.next == nil || p.current != nil { // Await has queued it a second time
+		k.mu.Unlock()
 		return
 	}
-	k.mu.Lock()
-	p := k.progressOf(v, in)
-	p.observe(in, false, k.cfg.Now())
-	p.wanted = false
+	if in, _, ok := k.owned(k.cfg.State.View(), ref); ok {
+		k.observe(p, in)
+	}
+	a := p.next
+	p.current, p.next, p.wanted = a, nil, false
 	k.mu.Unlock()
 
-	s := sending{Keeper: k, in: in, want: svc.StorageReplicas, record: recordOf(v, ref), takenAt: k.cfg.Now(), active: k.active(in)}
-	err = s.run(ctx)
+	s := sending{Keeper: k}
+	err := s.run(ctx, ref)
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	p.current, a.failed = nil, err != nil
+	if close(a.done); p.next != nil {
+		p.next.queue.add(ref, p.next.awaited)
+	}
 	if p.err = err; err != nil {
 		if p.backoff == 2*retryFirst { // the third failure in a row
 			k.cfg.Logger.Warn("an instance's data are not replicated", "instance", ref, "error", err)
@@ -265,7 +314,9 @@ func (k *Keeper) Flush(ctx context.Context, ref api.Ref) {
 		p.wanted, p.retryAt = true, k.cfg.Now().Add(p.backoff)
 		return
 	}
-	*p = progress{seen: p.seen, wanted: p.wanted, queued: p.queued, empty: s.empty}
+	if *p = (progress{seen: p.seen, wanted: p.wanted, next: p.next, empty: s.empty}); p.next != nil {
+		p.due = k.cfg.Now()
+	}
 	if s.active || p.wanted {
 		p.behind = s.takenAt
 	}
