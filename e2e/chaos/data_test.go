@@ -18,6 +18,7 @@ import (
 
 var (
 	failovers    = flag.Int("chaos.failovers", 100, "kills of a server whose sleeping tenants have replicas")
+	clusters     = flag.Int("chaos.clusters", 1, "clusters that share those kills, side by side")
 	replications = flag.Int("chaos.replications", 12, "faults while replicas are sent, or restored")
 	moves        = flag.Int("chaos.moves", 8, "faults during a move, without replicas and with them")
 	restores     = flag.Int("chaos.restores", 12, "faults during a backup or a restore")
@@ -26,9 +27,30 @@ var (
 // TestFailovers: a server dies just after its tenants fell asleep. They answer elsewhere with all their
 // entries. Every fifth server also drops all packets, so nobody is told that its ports are closed.
 func TestFailovers(t *testing.T) {
-	b := startBooks(t, *failovers, 6, 0, "storage_replicas = 1")
+	var wg sync.WaitGroup
+	waits := make([]map[bool][]time.Duration, *clusters)
+	for n := range waits {
+		wg.Go(func() {
+			t.Run(fmt.Sprint(n), func(t *testing.T) { waits[n] = failOver(t, (*failovers+n) / *clusters) })
+		})
+	}
+	wg.Wait()
+	for _, silent := range []bool{false, true} {
+		var all []time.Duration
+		for _, w := range waits {
+			all = append(all, w[silent]...)
+		}
+		if slices.Sort(all); len(all) > 0 {
+			t.Logf("silent %t: %d tenants answered after p50 %s, p99 %s", silent, len(all), all[len(all)/2], all[len(all)*99/100])
+		}
+	}
+}
+
+// failOver kills servers of one cluster. It returns how long the tenants took, by whether their server was silent.
+func failOver(t *testing.T, kills int) map[bool][]time.Duration {
+	b := startBooks(t, kills, 6, 0, "storage_replicas = 1")
 	waits := map[bool][]time.Duration{}
-	for n := range *failovers {
+	for n := range kills {
 		victim, silent := b.owner(b.pickBook().id), n%5 == 4
 		hit := slices.DeleteFunc(slices.Clone(b.tenants), func(k *book) bool { return b.owner(k.id) != victim })
 		for _, k := range hit {
@@ -43,17 +65,14 @@ func TestFailovers(t *testing.T) {
 		took := b.awaitAnswers(hit, b.others(victim), killed)
 		t.Logf("%d at %s: %s, silent %t: %v", n, killed.Format("15:04:05.000"), victim.name, silent, took)
 		if waits[silent] = append(waits[silent], took...); t.Failed() {
-			return
+			return waits
 		}
 		victim.filter()
 		victim.start()
 		b.audit(killed)
 	}
-	for silent, w := range waits {
-		slices.Sort(w)
-		t.Logf("silent %t: %d tenants answered after p50 %s, p99 %s", silent, len(w), w[len(w)/2], w[len(w)*99/100])
-	}
-	t.Logf("%d kills: every database opened, and had every entry", *failovers)
+	t.Logf("%d kills: every database opened, and had every entry", kills)
+	return waits
 }
 
 // awaitAnswers returns how long each tenant took to answer with its whole ledger.
