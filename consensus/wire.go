@@ -101,7 +101,9 @@ func encodeResult(res state.Result, err error) ForwardResult {
 }
 
 func encodeError(err error) *ForwardError {
-	out := &ForwardError{Code: api.CodeOf(err), Message: err.Error(), Fields: api.FieldsOf(err), Again: neverHappened(err)}
+	out := &ForwardError{Code: api.CodeOf(err), Message: err.Error(), Fields: api.FieldsOf(err)}
+	// A leader that closes refuses only what Raft was never given.
+	out.Again = neverHappened(err) || errors.Is(err, errClosing)
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		out.RetryAfter = e.RetryAfter
 	} else {

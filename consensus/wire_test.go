@@ -50,6 +50,13 @@ func TestErrorsOverTheWire(t *testing.T) {
 	}
 }
 
+func TestWriteThatAClosingLeaderRefusesGoesToTheNext(t *testing.T) {
+	r := overWire(t, encodeResult(state.Result{}, errClosing))
+	if _, err := r.decode(); !neverHappened(err) {
+		t.Errorf("the follower gives up with %v", err)
+	}
+}
+
 func FuzzForwarded(f *testing.F) {
 	for _, s := range []string{
 		`{}`, `{"delete_service":{"name":"a"}}`, `{"delete_service":{"name":"a"}} {}`, `{"report":{},"place":{}}`, `{"x":1}`, `[`,
