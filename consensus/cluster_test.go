@@ -24,6 +24,7 @@ type testCluster struct {
 
 	members []*member
 	places  sync.Map // node id → address: where it was started last
+	stopped sync.Map // the nodes that were ended in order: their last answers arrive
 }
 
 // member is a node and what it needs to be started again.
@@ -74,7 +75,8 @@ func (c *testCluster) add(name string) *member {
 			return nil, err
 		}
 		out := overWire[[]ForwardResult](c.t, to.ApplyForwarded(ctx, m.id(), overWire[[]Forwarded](c.t, batch)))
-		if _, err := m.reach(leader); err != nil {
+		_, err = m.reach(leader)
+		if _, orderly := c.stopped.Load(to); err != nil && !orderly {
 			return nil, errors.New("the connection was lost")
 		}
 		return out, nil
@@ -276,6 +278,7 @@ func (m *member) kill() {
 
 // stop ends m in order.
 func (m *member) stop() {
+	m.c.stopped.Store(m.Node, true)
 	closeNode(m.c.t, m.Node)
 	m.c.mu.Lock()
 	m.up = false

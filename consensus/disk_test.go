@@ -51,15 +51,17 @@ func TestDiskFull(t *testing.T) {
 // TestFullDiskIsNamed: who waits for a change that a full disk keeps from this node is told so,
 // long before the time is up.
 func TestFullDiskIsNamed(t *testing.T) {
-	var space fakeSpace
-	space.free.Store(int64(api.GiB))
-	cfg := testConfig(t, t.TempDir())
-	cfg.FreeSpace = space.ask
-	n := open(t, cfg)
-	putServices(t, n, 0, 1)
-	space.free.Store(0)
-	err := n.awaitIndex(t.Context(), n.Index()+1)
-	if api.CodeOf(err) != api.CodeTimeout || !strings.Contains(err.Error(), "is full") || !strings.Contains(err.Error(), cfg.Dir) {
-		t.Errorf("got %v", err)
-	}
+	inFalseTime(t, func(t *testing.T) {
+		var space fakeSpace
+		space.free.Store(int64(api.GiB))
+		cfg := testConfig(t, t.TempDir())
+		cfg.FreeSpace = space.ask
+		n := open(t, cfg)
+		putServices(t, n, 0, 1)
+		space.free.Store(0)
+		err := n.awaitIndex(t.Context(), n.Index()+1)
+		if api.CodeOf(err) != api.CodeTimeout || !strings.Contains(err.Error(), "is full") || !strings.Contains(err.Error(), cfg.Dir) {
+			t.Errorf("got %v", err)
+		}
+	})
 }

@@ -146,12 +146,7 @@ func TestWritesWhileExpunging(t *testing.T) {
 	written := make([][]string, 4)
 	for w := range written {
 		writing.Go(func() {
-			for i := 0; ; i++ {
-				select {
-				case <-done:
-					return
-				default:
-				}
+			for i := 0; !t.Failed() && (!isClosed(done) || len(written[w]) == 0); i++ {
 				name := fmt.Sprintf("w%d-%d", w, i)
 				switch _, err := c.members[w%3].PutService(t.Context(), service(name), nil); api.CodeOf(err) {
 				case "":
@@ -185,9 +180,6 @@ func TestWritesWhileExpunging(t *testing.T) {
 	c.awaitEqual()
 	v := c.leader().View()
 	for _, names := range written {
-		if len(names) == 0 {
-			t.Error("a writer could write nothing")
-		}
 		for _, name := range names {
 			if _, ok := v.Service(name); !ok {
 				t.Errorf("write %s was acknowledged, and is lost", name)

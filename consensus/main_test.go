@@ -7,6 +7,7 @@ import (
 	"os"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -18,6 +19,23 @@ func TestMain(m *testing.M) {
 		writeUntilKilled(dir)
 	}
 	goleak.VerifyTestMain(m)
+}
+
+// raceDetector says that the tests run under it.
+var raceDetector bool
+
+// inFalseTime runs a test whose time passes only while all its goroutines wait. A busy machine then
+// deposes no leader. The race detector gets real time, because it crashes in a bubble with many
+// timers: golang/go#78156.
+func inFalseTime(t *testing.T, test func(*testing.T)) {
+	if raceDetector {
+		test(t)
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // Raft's last messages time out
+		test(t)
+	})
 }
 
 // fatals collects what a node calls Fatal with.

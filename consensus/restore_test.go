@@ -37,60 +37,62 @@ func TestSnapshotInspect(t *testing.T) {
 }
 
 func TestRestoreSnapshot(t *testing.T) {
-	c := newTestCluster(t, 3)
-	putServices(t, c.leader().Node, 0, 10)
-	b := save(t, c.followers()[0].Node)
-	putServices(t, c.leader().Node, 10, 20)
-	index := c.leader().Index()
-	if err := c.followers()[0].RestoreSnapshot(t.Context(), bytes.NewReader(b), false); !errors.Is(err, ErrNotLeader) {
-		t.Errorf("by a follower: got %v", err)
-	}
-	leader := c.leader()
-	if err := leader.RestoreSnapshot(t.Context(), bytes.NewReader(b[1:]), false); api.CodeOf(err) != api.CodeInvalid {
-		t.Errorf("a damaged one: got %v", err)
-	}
-	if err := leader.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); err != nil {
-		t.Fatal(err)
-	}
-	c.awaitEqual()
-	for _, m := range c.members {
-		v := m.View()
-		if _, ok := v.Service("s10"); ok {
-			t.Errorf("%s still has what came after the snapshot", m.cfg.Node.Name)
+	inFalseTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		putServices(t, c.leader().Node, 0, 10)
+		b := save(t, c.followers()[0].Node)
+		putServices(t, c.leader().Node, 10, 20)
+		index := c.leader().Index()
+		if err := c.followers()[0].RestoreSnapshot(t.Context(), bytes.NewReader(b), false); !errors.Is(err, ErrNotLeader) {
+			t.Errorf("by a follower: got %v", err)
 		}
-		if _, ok := v.Service("s9"); !ok || v.Index() <= index {
-			t.Errorf("%s is at index %d after %d, without what the snapshot holds: %v", m.cfg.Node.Name, v.Index(), index, !ok)
+		leader := c.leader()
+		if err := leader.RestoreSnapshot(t.Context(), bytes.NewReader(b[1:]), false); api.CodeOf(err) != api.CodeInvalid {
+			t.Errorf("a damaged one: got %v", err)
 		}
-		if _, ok := v.Node(m.ID()); !ok {
-			t.Errorf("node %s is gone", m.cfg.Node.Name)
+		if err := leader.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); err != nil {
+			t.Fatal(err)
 		}
-	}
-	putServices(t, c.followers()[0].Node, 30, 31)
-	left, err := filepath.Glob(filepath.Join(leader.raftDir(), "restore-*"))
-	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v %v", left, err)
-	}
-	for _, m := range c.members {
-		m.kill()
-	}
-	for _, m := range c.members {
-		m.start()
-	}
-	for _, m := range c.members {
-		<-m.CaughtUp()
-	}
-	c.awaitEqual()
+		c.awaitEqual()
+		for _, m := range c.members {
+			v := m.View()
+			if _, ok := v.Service("s10"); ok {
+				t.Errorf("%s still has what came after the snapshot", m.cfg.Node.Name)
+			}
+			if _, ok := v.Service("s9"); !ok || v.Index() <= index {
+				t.Errorf("%s is at index %d after %d, without what the snapshot holds: %v", m.cfg.Node.Name, v.Index(), index, !ok)
+			}
+			if _, ok := v.Node(m.ID()); !ok {
+				t.Errorf("node %s is gone", m.cfg.Node.Name)
+			}
+		}
+		putServices(t, c.followers()[0].Node, 30, 31)
+		left, err := filepath.Glob(filepath.Join(leader.raftDir(), "restore-*"))
+		if err != nil || len(left) > 0 {
+			t.Errorf("left behind: %v %v", left, err)
+		}
+		for _, m := range c.members {
+			m.kill()
+		}
+		for _, m := range c.members {
+			m.start()
+		}
+		for _, m := range c.members {
+			<-m.CaughtUp()
+		}
+		c.awaitEqual()
 
-	foreign := open(t, testConfig(t, t.TempDir()))
-	if err := foreign.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); api.CodeOf(err) != api.CodeConflict {
-		t.Errorf("in another cluster: got %v", err)
-	}
-	if err := foreign.RestoreSnapshot(t.Context(), bytes.NewReader(b), true); err != nil {
-		t.Error(err)
-	}
-	if _, ok := foreign.View().Service("s9"); !ok || foreign.View().ClusterID() != foreign.ClusterID() {
-		t.Error("by force, in another cluster: it is not this cluster's state")
-	}
+		foreign := open(t, testConfig(t, t.TempDir()))
+		if err := foreign.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); api.CodeOf(err) != api.CodeConflict {
+			t.Errorf("in another cluster: got %v", err)
+		}
+		if err := foreign.RestoreSnapshot(t.Context(), bytes.NewReader(b), true); err != nil {
+			t.Error(err)
+		}
+		if _, ok := foreign.View().Service("s9"); !ok || foreign.View().ClusterID() != foreign.ClusterID() {
+			t.Error("by force, in another cluster: it is not this cluster's state")
+		}
+	})
 }
 
 // Whoever has a snapshot restored may be gone before it is: nothing is left to be done then.
@@ -123,31 +125,33 @@ func TestRestoreIsOneStep(t *testing.T) {
 // A leader that is cut off while it restores a snapshot has another state than the cluster,
 // which goes on without it.
 func TestRestoreThatNobodyElseHas(t *testing.T) {
-	stops := newFatals()
-	c := newTestClusterWith(t, 3, func(cfg *Config) { cfg.Fatal = stops.call })
-	old := c.leader()
-	putServices(t, old.Node, 0, 10)
-	b := save(t, old.Node)
-	putServices(t, old.Node, 10, 20)
-	old.fsm.mu.Lock()
-	restored := old.fsm.restored
-	old.fsm.restored = func(index, term uint64) error { c.isolate(old); return restored(index, term) }
-	old.fsm.mu.Unlock()
-	if err := old.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); err == nil {
-		t.Fatal("the restore was acknowledged")
-	}
-	if err := stops.wait(t); !strings.Contains(err.Error(), "start again") {
-		t.Errorf("it goes on, with a hole in its log: %v", err)
-	}
-	old.kill()
-	c.isolate()
-	putServices(t, c.leader().Node, 20, 30)
-	again := newFatals()
-	old.cfg.Fatal = again.call
-	old.start()
-	if err := again.wait(t); !strings.Contains(err.Error(), "move raft, node.json and secret out of") {
-		t.Errorf("it follows, with another state: %v", err)
-	}
+	inFalseTime(t, func(t *testing.T) {
+		stops := newFatals()
+		c := newTestClusterWith(t, 3, func(cfg *Config) { cfg.Fatal = stops.call })
+		old := c.leader()
+		putServices(t, old.Node, 0, 10)
+		b := save(t, old.Node)
+		putServices(t, old.Node, 10, 20)
+		old.fsm.mu.Lock()
+		restored := old.fsm.restored
+		old.fsm.restored = func(index, term uint64) error { c.isolate(old); return restored(index, term) }
+		old.fsm.mu.Unlock()
+		if err := old.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); err == nil {
+			t.Fatal("the restore was acknowledged")
+		}
+		if err := stops.wait(t); !strings.Contains(err.Error(), "start again") {
+			t.Errorf("it goes on, with a hole in its log: %v", err)
+		}
+		old.kill()
+		c.isolate()
+		putServices(t, c.leader().Node, 20, 30)
+		again := newFatals()
+		old.cfg.Fatal = again.call
+		old.start()
+		if err := again.wait(t); !strings.Contains(err.Error(), "move raft, node.json and secret out of") {
+			t.Errorf("it follows, with another state: %v", err)
+		}
+	})
 }
 
 // A server that was set up anew has the name of the one before it, which the snapshot may know
@@ -181,16 +185,18 @@ func TestRestoreKeepsTheNodes(t *testing.T) {
 }
 
 func TestRestoreByWhoIsCutOff(t *testing.T) {
-	c := newTestCluster(t, 3)
-	old := c.leader()
-	b := save(t, old.Node)
-	c.isolate(old)
-	if err := old.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); api.CodeOf(err) != api.CodeUnavailable {
-		t.Errorf("got %v", err)
-	}
-	if _, restores := old.fsm.position(); restores != 0 {
-		t.Error("it has replaced its state")
-	}
+	inFalseTime(t, func(t *testing.T) {
+		c := newTestCluster(t, 3)
+		old := c.leader()
+		b := save(t, old.Node)
+		c.isolate(old)
+		if err := old.RestoreSnapshot(t.Context(), bytes.NewReader(b), false); api.CodeOf(err) != api.CodeUnavailable {
+			t.Errorf("got %v", err)
+		}
+		if _, restores := old.fsm.position(); restores != 0 {
+			t.Error("it has replaced its state")
+		}
+	})
 }
 
 func TestReleasedSnapshotCalls(t *testing.T) {

@@ -86,45 +86,50 @@ func TestClockSkew(t *testing.T) {
 }
 
 func TestDuplicateName(t *testing.T) {
-	pools := openAll(t, testConfig(t, "a"), testConfig(t, "twin"), testConfig(t, "twin"))
-	a, b, c := pools[0], pools[1], pools[2]
-	await(t, a, b.cfg.NodeID, "flagged", has(duplicateName))
-	m := await(t, a, c.cfg.NodeID, "flagged", has(duplicateName))
-	if m.Reason != "also the name of "+b.cfg.NodeID {
-		t.Errorf("reason: %s", m.Reason)
-	}
-	if m := member(a, a.cfg.NodeID); m.Reason != "" {
-		t.Errorf("reason of a: %s", m.Reason)
-	}
-	if err := c.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	await(t, a, b.cfg.NodeID, "alone with its name", func(m seen) bool { return m.Reason == "" })
+	inFalseTime(t, func(t *testing.T, node func(string) Config) {
+		pools := openAll(t, node("a"), node("twin"), node("twin"))
+		a, b, c := pools[0], pools[1], pools[2]
+		await(t, a, b.cfg.NodeID, "flagged", has(duplicateName))
+		m := await(t, a, c.cfg.NodeID, "flagged", has(duplicateName))
+		if m.Reason != "also the name of "+b.cfg.NodeID {
+			t.Errorf("reason: %s", m.Reason)
+		}
+		if m := member(a, a.cfg.NodeID); m.Reason != "" {
+			t.Errorf("reason of a: %s", m.Reason)
+		}
+		if err := c.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		await(t, a, b.cfg.NodeID, "alone with its name", func(m seen) bool { return m.Reason == "" })
+	})
 }
 
 // Two running nodes have one id, as when a data directory is copied.
 func TestDuplicateID(t *testing.T) {
-	var log logLines
-	cfg := testConfig(t, "a")
-	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
-	pools := openAll(t, cfg, testConfig(t, "b"))
-	a, b := pools[0], pools[1]
-	copied := testConfig(t, "copy")
-	copied.NodeID = b.cfg.NodeID
-	clone := open(t, copied)
-	join(t, clone, a)
+	inFalseTime(t, func(t *testing.T, node func(string) Config) {
+		var log logLines
+		cfg := node("a")
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		pools := openAll(t, cfg, node("b"))
+		a, b := pools[0], pools[1]
+		copied := node("copy")
+		copied.NodeID = b.cfg.NodeID
+		clone := open(t, copied)
+		join(t, clone, a)
 
-	m := await(t, a, b.cfg.NodeID, "flagged", has(duplicateID))
-	if m.GossipAddr != b.Addr() || m.Name != "b" || m.State != StateAlive {
-		t.Errorf("the copy got in: %+v", m)
-	}
-	if testutil.ToFloat64(a.metrics.conflicts) == 0 {
-		t.Error("no conflict counted")
-	}
-	if n := log.count("id is claimed at another address"); n != 1 {
-		t.Errorf("%d log lines, want one", n)
-	}
-	await(t, clone, copied.NodeID, "flagged at the copy itself", has(duplicateID))
+		m := await(t, a, b.cfg.NodeID, "flagged", has(duplicateID))
+		if m.GossipAddr != b.Addr() || m.Name != "b" || m.State != StateAlive {
+			t.Errorf("the copy got in: %+v", m)
+		}
+		await(t, a, b.cfg.NodeID, "the claim in its log", func(seen) bool { return log.count("id is claimed") > 0 })
+		if testutil.ToFloat64(a.metrics.conflicts) == 0 {
+			t.Error("no conflict counted")
+		}
+		if n := log.count("id is claimed at another address"); n != 1 {
+			t.Errorf("%d log lines, want one", n)
+		}
+		await(t, clone, copied.NodeID, "flagged at the copy itself", has(duplicateID))
+	})
 }
 
 // A lasting claim is an error: nobody moves for minutes.
@@ -182,9 +187,7 @@ func TestReusedAddress(t *testing.T) {
 	if got, ok := a.AddressOf(cfg.NodeID); !ok || got != cfg.Meta.PeerAddr {
 		t.Errorf("the new node is at %q %v", got, ok)
 	}
-	if m := member(a, cfg.NodeID); m.Reason != "" {
-		t.Errorf("reason of the new node: %s", m.Reason)
-	}
+	await(t, a, cfg.NodeID, "without a problem", func(m seen) bool { return m.Reason == "" })
 }
 
 func TestForeignCluster(t *testing.T) {
@@ -215,6 +218,7 @@ func TestForeignCluster(t *testing.T) {
 			}
 			// The joiner hears of the refusal before it is counted.
 			closePool(t, foreign)
+			await(t, a, a.cfg.NodeID, "a refusal in its log", func(seen) bool { return log.count("refused gossip") > 0 })
 			before := testutil.ToFloat64(a.metrics.refusals.WithLabelValues(tt.reason))
 			if before < 1 || before > 3 {
 				t.Errorf("%v refusals counted", before)

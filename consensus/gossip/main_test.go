@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -43,6 +44,29 @@ func testConfig(t testing.TB, name string) Config {
 		Logger: slog.New(slog.NewTextHandler(newTestWriter(t), nil)).With("self", name),
 		tune:   fast,
 	}
+}
+
+// inFalseTime runs a test on a network in memory, where no pause of the machine makes a node
+// suspect. The race detector gets sockets and real time: see simulate.
+func inFalseTime(t *testing.T, test func(t *testing.T, node func(name string) Config)) {
+	if raceDetector {
+		test(t, func(name string) Config { return testConfig(t, name) })
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // the last probes end
+		net, host := NewNetwork(), byte(0)
+		test(t, func(name string) Config {
+			host++
+			port, err := net.Transport(addr(host))
+			if err != nil {
+				t.Fatal(err)
+			}
+			cfg := testConfig(t, name)
+			cfg.Transport = port
+			return cfg
+		})
+	})
 }
 
 // testWriter writes to a test's log until it ends: memberlist's answers to probes outlive

@@ -14,48 +14,46 @@ import (
 )
 
 func TestLifeOfACluster(t *testing.T) {
-	reg := prometheus.NewRegistry()
-	cfg := testConfig(t, "a")
-	cfg.Registerer = reg
-	pools := openAll(t, cfg, testConfig(t, "b"), testConfig(t, "c"))
-	a, b, c := pools[0], pools[1], pools[2]
-	bID, cID := b.cfg.NodeID, c.cfg.NodeID
+	inFalseTime(t, func(t *testing.T, node func(string) Config) {
+		reg := prometheus.NewRegistry()
+		cfg := node("a")
+		cfg.Registerer = reg
+		pools := openAll(t, cfg, node("b"), node("c"))
+		a, b, c := pools[0], pools[1], pools[2]
+		bID, cID := b.cfg.NodeID, c.cfg.NodeID
 
-	m := member(a, bID)
-	if m.Meta != b.cfg.Meta || m.GossipAddr != b.Addr() || m.Self || m.Reason != "" || m.Since.IsZero() {
-		t.Errorf("b is %+v", m)
-	}
-	if self := member(a, a.cfg.NodeID); !self.Self {
-		t.Errorf("self is %+v", self)
-	}
-	if got := len(a.Members()); got != 3 {
-		t.Errorf("%d members, want 3 and no mirror", got)
-	}
+		m := member(a, bID)
+		if m.Meta != b.cfg.Meta || m.GossipAddr != b.Addr() || m.Self || m.Reason != "" || m.Since.IsZero() {
+			t.Errorf("b is %+v", m)
+		}
+		if self := member(a, a.cfg.NodeID); !self.Self {
+			t.Errorf("self is %+v", self)
+		}
+		if got := len(a.Members()); got != 3 {
+			t.Errorf("%d members, want 3 and no mirror", got)
+		}
 
-	meta := b.cfg.Meta
-	meta.PeerAddr, meta.Zone = "192.0.2.7:7947", "fsn1"
-	if err := b.SetMeta(t.Context(), meta); err != nil {
-		t.Fatal(err)
-	}
-	await(t, a, bID, "the new metadata", func(m seen) bool { return m.Meta == meta })
-	if got, ok := a.AddressOf(bID); !ok || got != "192.0.2.7:7947" {
-		t.Errorf("address of b: %q %v", got, ok)
-	}
+		meta := b.cfg.Meta
+		meta.PeerAddr, meta.Zone = "192.0.2.7:7947", "fsn1"
+		if err := b.SetMeta(t.Context(), meta); err != nil {
+			t.Fatal(err)
+		}
+		await(t, a, bID, "the new metadata", func(m seen) bool { return m.Meta == meta })
+		if got, ok := a.AddressOf(bID); !ok || got != "192.0.2.7:7947" {
+			t.Errorf("address of b: %q %v", got, ok)
+		}
 
-	if err := b.Leave(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	closePool(t, b)
-	if m := await(t, a, bID, "left", isState(StateLeft)); m.Reason != "it said that it leaves" {
-		t.Errorf("b left, but is %+v", m)
-	}
+		if err := b.Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		closePool(t, b)
+		if m := await(t, a, bID, "left", isState(StateLeft)); m.Reason != "it said that it leaves" {
+			t.Errorf("b left, but is %+v", m)
+		}
 
-	closePool(t, c)
-	m = await(t, a, cID, "dead", func(m seen) bool { return m.State == StateDead && !m.has("reported by another member") })
-	if !strings.Contains(m.Reason, "connection refused") {
-		t.Errorf("c died, but is %+v", m)
-	}
-	err := testutil.GatherAndCompare(reg, strings.NewReader(`
+		closePool(t, c)
+		await(t, a, cID, "dead, and refusing", func(m seen) bool { return m.State == StateDead && m.has("connection refused") })
+		err := testutil.GatherAndCompare(reg, strings.NewReader(`
 # HELP tenement_gossip_members Nodes known, this one included.
 # TYPE tenement_gossip_members gauge
 tenement_gossip_members{state="alive"} 1
@@ -63,25 +61,26 @@ tenement_gossip_members{state="dead"} 1
 tenement_gossip_members{state="left"} 1
 tenement_gossip_members{state="suspect"} 0
 `), "tenement_gossip_members")
-	if err != nil {
-		t.Error(err)
-	}
-	if n := testutil.ToFloat64(a.metrics.joins); n < 2 {
-		t.Errorf("%v joins counted", n)
-	}
-	closePool(t, a)
-	if fams, err := reg.Gather(); err != nil || len(fams) > 0 {
-		t.Errorf("metrics are left behind: %v %v", fams, err)
-	}
-	if err := a.SetMeta(t.Context(), meta); !errors.Is(err, ErrClosed) {
-		t.Errorf("SetMeta after Close: %v", err)
-	}
-	if err := a.Leave(t.Context()); !errors.Is(err, ErrClosed) {
-		t.Errorf("Leave after Close: %v", err)
-	}
-	if _, err := a.Join(t.Context(), a.Addr().String()); !errors.Is(err, ErrClosed) {
-		t.Errorf("Join after Close: %v", err)
-	}
+		if err != nil {
+			t.Error(err)
+		}
+		if n := testutil.ToFloat64(a.metrics.joins); n < 2 {
+			t.Errorf("%v joins counted", n)
+		}
+		closePool(t, a)
+		if fams, err := reg.Gather(); err != nil || len(fams) > 0 {
+			t.Errorf("metrics are left behind: %v %v", fams, err)
+		}
+		if err := a.SetMeta(t.Context(), meta); !errors.Is(err, ErrClosed) {
+			t.Errorf("SetMeta after Close: %v", err)
+		}
+		if err := a.Leave(t.Context()); !errors.Is(err, ErrClosed) {
+			t.Errorf("Leave after Close: %v", err)
+		}
+		if _, err := a.Join(t.Context(), a.Addr().String()); !errors.Is(err, ErrClosed) {
+			t.Errorf("Join after Close: %v", err)
+		}
+	})
 }
 
 func TestJoinSaysWhichAddressFailed(t *testing.T) {

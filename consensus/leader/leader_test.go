@@ -435,8 +435,7 @@ func TestLeftNodeIsWaitedFor(t *testing.T) {
 func TestPreviousLeader(t *testing.T) {
 	run(t, func(t *testing.T, f *fakeCluster) {
 		f.before, f.contact = "n2", time.Now().Add(-1800*time.Millisecond)
-		f.two()
-		f.answer("n2", ErrRefused)
+		f.two(func() { f.answer("n2", ErrRefused) })
 		between(t, "replaced", waitFor(t, func() bool { return f.on("replace") == "n1" }), time.Second, 2200*time.Millisecond)
 	})
 }

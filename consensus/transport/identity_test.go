@@ -210,6 +210,7 @@ func TestSecretRotationOnARunningCluster(t *testing.T) {
 			if err := f(n.cfg.Keyring); err != nil {
 				t.Fatalf("%s: %v", what, err)
 			}
+			awaitTrust(n)
 			all()
 		}
 	}
@@ -231,6 +232,7 @@ func TestSecretRotationOnARunningCluster(t *testing.T) {
 		if err := n.cfg.Keyring.Remove(old.ID()); err != nil {
 			t.Fatal(err)
 		}
+		awaitTrust(n)
 	}
 	if _, err := stolen.Read(buf1()); KindOf(err) != ErrRefused {
 		t.Errorf("the old secret's connection: got %v", err)
@@ -241,6 +243,18 @@ func TestSecretRotationOnARunningCluster(t *testing.T) {
 	all()
 	if got := testutil.ToFloat64(nodes[0].metrics.connections.WithLabelValues("http/1.1", "out")); got < 1 {
 		t.Errorf("the connection under the new secret has gone")
+	}
+}
+
+// awaitTrust waits until a transport has noticed that a secret was added or removed.
+func awaitTrust(n *Transport) {
+	for range time.Tick(time.Millisecond) {
+		n.conns.mu.Lock()
+		trusted := len(n.conns.trusted)
+		n.conns.mu.Unlock()
+		if trusted == len(n.cfg.Keyring.CAs()) {
+			return
+		}
 	}
 }
 
