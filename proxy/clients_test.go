@@ -103,7 +103,9 @@ func TestClientThatSaysNoMore(t *testing.T) {
 func TestClientThatDoesNotReadIsCutOff(t *testing.T) {
 	g := newRig(t)
 	g.addr = g.listen(g.proxy, func(c *front.Config) { c.StallTimeout = 300 * time.Millisecond })
+	entered := make(chan struct{})
 	ref := g.serve("app:a", func(w http.ResponseWriter, _ *http.Request) {
+		close(entered)
 		for {
 			if _, err := w.Write(make([]byte, 64<<10)); err != nil {
 				return
@@ -113,6 +115,6 @@ func TestClientThatDoesNotReadIsCutOff(t *testing.T) {
 	nc := g.dial()
 	_ = nc.(*net.TCPConn).SetReadBuffer(4 << 10)
 	_, _ = io.WriteString(nc, get+"\r\n")
-	eventually(t, "request open", func() bool { return g.router.InFlight(ref) == 1 })
+	<-entered
 	eventually(t, "request cut off", func() bool { return g.router.InFlight(ref) == 0 })
 }

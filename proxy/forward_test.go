@@ -15,6 +15,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -137,7 +138,7 @@ func TestConnectionsAreKeptAndShared(t *testing.T) {
 
 func TestStalePooledConnection(t *testing.T) {
 	g := newRig(t)
-	var conns atomic.Int32
+	var conns, closed atomic.Int32
 	g.open("app:a", g.script(func(_ int, nc net.Conn, br *bufio.Reader) {
 		conns.Add(1)
 		head, err := readHead(br)
@@ -149,13 +150,15 @@ func TestStalePooledConnection(t *testing.T) {
 		}
 		_, _ = io.WriteString(nc, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 		// Says keep-alive and closes: the meanest of backends.
+		_ = nc.Close()
+		closed.Add(1)
 	}))
 	for i := range 30 {
 		method, body := http.MethodGet, io.Reader(nil)
 		if i%3 == 2 {
 			// A POST must not be sent twice; its connection is looked at before. The look
 			// can be too early only if the backend closes in that very moment.
-			time.Sleep(2 * time.Millisecond)
+			eventually(t, "all closed", func() bool { return int(closed.Load()) == i })
 			method, body = http.MethodPost, strings.NewReader("in")
 		}
 		if res, got := g.do(g.request(method, "a.app.localhost/", body)); res.StatusCode != http.StatusOK || got != "ok" {
@@ -387,45 +390,47 @@ func TestEarlyHints(t *testing.T) {
 }
 
 func TestRequestTimeout(t *testing.T) {
-	g := newRig(t)
-	g.service("app", func(s *api.Service) { s.RequestTimeout = api.Duration(150 * time.Millisecond) })
-	release := make(chan struct{})
-	defer close(release)
-	g.serve("app:a", func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/never":
-			<-release
-		case "/slow-body": // the first byte is in time; the rest may take what it takes
-			w.(http.Flusher).Flush()
-			time.Sleep(400 * time.Millisecond)
-			_, _ = io.WriteString(w, "done")
-		case "/slow-upload": // so may a body that keeps coming
-			b, err := io.ReadAll(r.Body)
-			_, _ = fmt.Fprintf(w, "%s %v", b, err)
+	synctest.Test(t, func(t *testing.T) {
+		g := newBubbleRig(t)
+		g.service("app", func(s *api.Service) { s.RequestTimeout = api.Duration(150 * time.Millisecond) })
+		release := make(chan struct{})
+		defer close(release)
+		g.serve("app:a", func(w http.ResponseWriter, r *http.Request) {
+			switch r.URL.Path {
+			case "/never":
+				<-release
+			case "/slow-body": // the first byte is in time; the rest may take what it takes
+				w.(http.Flusher).Flush()
+				time.Sleep(400 * time.Millisecond)
+				_, _ = io.WriteString(w, "done")
+			case "/slow-upload": // so may a body that keeps coming
+				b, err := io.ReadAll(r.Body)
+				_, _ = fmt.Fprintf(w, "%s %v", b, err)
+			}
+		})
+		if status, body := g.get("a.app.localhost/never"); status != http.StatusGatewayTimeout {
+			t.Errorf("never: %d %s", status, body)
+		}
+		if status, body := g.get("a.app.localhost/slow-body"); status != http.StatusOK || body != "done" {
+			t.Errorf("slow body: %d %s", status, body)
+		}
+		pr, pw := io.Pipe()
+		go func() {
+			for range 8 {
+				_, _ = io.WriteString(pw, "x")
+				time.Sleep(50 * time.Millisecond)
+			}
+			_ = pw.Close()
+		}()
+		if res, body := g.do(g.request(http.MethodPost, "a.app.localhost/slow-upload", pr)); res.StatusCode != http.StatusOK || body != "xxxxxxxx <nil>" {
+			t.Errorf("slow upload: %d %s", res.StatusCode, body)
+		}
+		// A body that stops coming is the client's fault.
+		res, _, closed := g.raw("POST /slow-upload HTTP/1.1\r\nHost: a.app.localhost\r\nContent-Length: 10\r\n\r\nx")
+		if res.StatusCode != http.StatusRequestTimeout || !closed {
+			t.Errorf("stalled upload: %d, closed=%v", res.StatusCode, closed)
 		}
 	})
-	if status, body := g.get("a.app.localhost/never"); status != http.StatusGatewayTimeout {
-		t.Errorf("never: %d %s", status, body)
-	}
-	if status, body := g.get("a.app.localhost/slow-body"); status != http.StatusOK || body != "done" {
-		t.Errorf("slow body: %d %s", status, body)
-	}
-	pr, pw := io.Pipe()
-	go func() {
-		for range 8 {
-			_, _ = io.WriteString(pw, "x")
-			time.Sleep(50 * time.Millisecond)
-		}
-		_ = pw.Close()
-	}()
-	if res, body := g.do(g.request(http.MethodPost, "a.app.localhost/slow-upload", pr)); res.StatusCode != http.StatusOK || body != "xxxxxxxx <nil>" {
-		t.Errorf("slow upload: %d %s", res.StatusCode, body)
-	}
-	// A body that stops coming is the client's fault.
-	res, _, closed := g.raw("POST /slow-upload HTTP/1.1\r\nHost: a.app.localhost\r\nContent-Length: 10\r\n\r\nx")
-	if res.StatusCode != http.StatusRequestTimeout || !closed {
-		t.Errorf("stalled upload: %d, closed=%v", res.StatusCode, closed)
-	}
 }
 
 func TestClientGoneFreesTheBackend(t *testing.T) {

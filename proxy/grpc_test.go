@@ -186,8 +186,9 @@ func bidirectional(t *testing.T, g *rig, cc *grpc.ClientConn, id string) {
 
 func TestGRPCFailures(t *testing.T) {
 	g := newRig(t)
-	g.service("app", func(s *api.Service) { s.RequestTimeout = api.Duration(100 * time.Millisecond) })
+	g.service("hasty", func(s *api.Service) { s.RequestTimeout = api.Duration(100 * time.Millisecond) })
 	g.open("app:a", g.grpcBackend("tcp", "127.0.0.1:0"))
+	g.open("hasty:a", g.grpcBackend("tcp", "127.0.0.1:0"))
 	g.declare("app:broken", 100)
 	g.open("app:dead", tcp("127.0.0.1:1"))
 	for _, tc := range []struct {
@@ -195,7 +196,7 @@ func TestGRPCFailures(t *testing.T) {
 		want         codes.Code
 	}{
 		{"a.app.localhost", "/t.Talk/Nothing", codes.Unimplemented},
-		{"a.app.localhost", "/t.Talk/Hang", codes.Unavailable},
+		{"a.hasty.localhost", "/t.Talk/Hang", codes.Unavailable},
 		{"broken.app.localhost", "/t.Talk/Unary", codes.Unavailable},
 		{"dead.app.localhost", "/t.Talk/Unary", codes.Unavailable},
 		{"nobody.localhost", "/t.Talk/Unary", codes.Unimplemented},

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
@@ -51,6 +52,9 @@ type rig struct {
 	waker   *fakeWaker
 	creator *fakeCreator
 	client  *http.Client
+
+	// In false time these replace the sockets of the proxy and of its one backend.
+	port, program *nettest.Pipes
 }
 
 // fakeWaker answers Wake by what the test sets for an instance.
@@ -117,13 +121,29 @@ func (l *logBuffer) String() string {
 // newRig starts a proxy for the domain localhost with a service "app" and no instances.
 func newRig(t testing.TB, change ...func(*Config)) *rig {
 	t.Helper()
+	return startRig(t, nil, nil, change)
+}
+
+// newBubbleRig is newRig for testing/synctest, where no pause of the machine uses up a time-out.
+// The rig can have one backend.
+func newBubbleRig(t testing.TB, change ...func(*Config)) *rig {
+	t.Helper()
+	t.Cleanup(func() { time.Sleep(time.Minute) }) // net/http lingers on some connections
+	program := nettest.NewPipes()
+	return startRig(t, nettest.NewPipes(), program, append(change, func(c *Config) {
+		c.Upstream.Dial = func(ctx context.Context, _ bool) (net.Conn, error) { return program.Dial(ctx) }
+	}))
+}
+
+func startRig(t testing.TB, port, program *nettest.Pipes, change []func(*Config)) *rig {
+	t.Helper()
 	router, err := route.New(route.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	g := &rig{
 		t: t, router: router, reg: prometheus.NewRegistry(), log: &logBuffer{},
-		waker: &fakeWaker{wakes: make(map[api.Ref]int)}, creator: &fakeCreator{},
+		waker: &fakeWaker{wakes: make(map[api.Ref]int)}, creator: &fakeCreator{}, port: port, program: program,
 	}
 	cfg := Config{
 		Router: router, Waker: g.waker, Creator: g.creator, Registerer: g.reg,
@@ -146,11 +166,8 @@ func newRig(t testing.TB, change ...func(*Config)) *rig {
 
 // listen serves a handler on a free port as the product does.
 func (g *rig) listen(h http.Handler, change ...func(*front.Config)) string {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	cfg := front.Config{Handler: h, Logger: slog.New(slog.DiscardHandler)}
+	ln := g.listener(g.port)
+	cfg := front.Config{Handler: h, ReadHeaderTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -158,12 +175,34 @@ func (g *rig) listen(h http.Handler, change ...func(*front.Config)) string {
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(ln) }()
 	g.t.Cleanup(func() {
+		if g.port != nil {
+			_ = g.port.Close() // it has no deadline that could end Accept
+		}
 		_ = srv.Close()
-		if err := <-served; err != nil {
+		if err := <-served; err != nil && g.port == nil {
 			g.t.Errorf("serve: %v", err)
 		}
 	})
 	return ln.Addr().String()
+}
+
+// listener returns pipes, or a free port if that is nil.
+func (g *rig) listener(pipes *nettest.Pipes) net.Listener {
+	if pipes != nil {
+		return pipes
+	}
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		g.t.Fatal(err)
+	}
+	return ln
+}
+
+func (g *rig) connect(ctx context.Context) (net.Conn, error) {
+	if g.port != nil {
+		return g.port.Dial(ctx)
+	}
+	return new(net.Dialer).DialContext(ctx, "tcp", g.addr)
 }
 
 // transport reaches the proxy for every host.
@@ -171,7 +210,7 @@ func (g *rig) transport() *http.Transport {
 	tr := &http.Transport{
 		DisableCompression: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", g.addr)
+			return g.connect(ctx)
 		},
 	}
 	g.t.Cleanup(tr.CloseIdleConnections)
@@ -214,7 +253,8 @@ func (g *rig) serve(ref string, h http.HandlerFunc) api.Ref {
 
 // backend starts an ordinary HTTP server.
 func (g *rig) backend(h http.HandlerFunc) api.Endpoint {
-	srv := httptest.NewServer(h)
+	srv := &httptest.Server{Listener: g.listener(g.program), Config: &http.Server{Handler: h}}
+	srv.Start()
 	g.t.Cleanup(srv.Close)
 	return tcp(srv.Listener.Addr().String())
 }
@@ -224,10 +264,7 @@ func tcp(addr string) api.Endpoint { return api.Endpoint{Network: "tcp", Address
 // script starts a backend that hands each connection, after reading one request head,
 // to f. It counts the connections.
 func (g *rig) script(f func(n int, nc net.Conn, br *bufio.Reader)) api.Endpoint {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		g.t.Fatal(err)
-	}
+	ln := g.listener(g.program)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	open := make(map[net.Conn]bool)
@@ -303,7 +340,7 @@ func (g *rig) get(url string) (int, string) {
 
 // dial opens a raw connection to the proxy.
 func (g *rig) dial() net.Conn {
-	nc, err := net.Dial("tcp", g.addr)
+	nc, err := g.connect(g.t.Context())
 	if err != nil {
 		g.t.Fatal(err)
 	}
@@ -359,12 +396,12 @@ func (g *rig) metric(name string, labels ...string) float64 {
 // eventually waits for a condition that another goroutine brings about.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(time.Millisecond) {
 		if ok() {
 			return
 		}
 	}
-	t.Errorf("not within 10 s: %s", what)
+	t.Errorf("not within a minute: %s", what)
 }
 
 func hello(w http.ResponseWriter, r *http.Request) { _, _ = fmt.Fprintf(w, "hello %s", r.URL.Path) }

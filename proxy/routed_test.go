@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -219,24 +220,26 @@ func TestPause(t *testing.T) {
 }
 
 func TestPauseIsBounded(t *testing.T) {
-	g := newRig(t, func(c *Config) { c.QueuePerInstance, c.PauseLimit = 2, 300*time.Millisecond })
-	g.serve("app:v1", hello)
-	g.shop(api.RoutePause, "", backend("app:v1", 100))
-	var wg sync.WaitGroup
-	for range 2 {
-		wg.Go(func() {
-			res, body := g.do(g.request(http.MethodGet, "shop.test/", nil))
-			if res.StatusCode != 503 || res.Header.Get("Retry-After") == "" || !strings.Contains(body, textPaused) {
-				t.Errorf("too long: got %d %s", res.StatusCode, body)
-			}
-		})
-	}
-	g.held(2)
-	res, body := g.do(g.request(http.MethodGet, "shop.test/", nil))
-	if res.StatusCode != 503 || res.Header.Get("Retry-After") == "" || !strings.Contains(body, textBusy) {
-		t.Errorf("too many: got %d %s", res.StatusCode, body)
-	}
-	wg.Wait()
+	synctest.Test(t, func(t *testing.T) {
+		g := newBubbleRig(t, func(c *Config) { c.QueuePerInstance, c.PauseLimit = 2, 300*time.Millisecond })
+		g.serve("app:v1", hello)
+		g.shop(api.RoutePause, "", backend("app:v1", 100))
+		var wg sync.WaitGroup
+		for range 2 {
+			wg.Go(func() {
+				res, body := g.do(g.request(http.MethodGet, "shop.test/", nil))
+				if res.StatusCode != 503 || res.Header.Get("Retry-After") == "" || !strings.Contains(body, textPaused) {
+					t.Errorf("too long: got %d %s", res.StatusCode, body)
+				}
+			})
+		}
+		g.held(2)
+		res, body := g.do(g.request(http.MethodGet, "shop.test/", nil))
+		if res.StatusCode != 503 || res.Header.Get("Retry-After") == "" || !strings.Contains(body, textBusy) {
+			t.Errorf("too many: got %d %s", res.StatusCode, body)
+		}
+		wg.Wait()
+	})
 }
 
 func TestPauseEndsWithItsClient(t *testing.T) {

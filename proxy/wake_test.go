@@ -11,9 +11,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 func TestThousandRequestsOneWake(t *testing.T) {
@@ -100,22 +102,24 @@ func TestWakeOutcomes(t *testing.T) {
 		}, 404, false, 1},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			g := newRig(t, func(c *Config) { c.QueueAllowance = 40 * time.Millisecond })
-			tc.set(g)
-			res, body := g.do(g.request(http.MethodGet, "a.app.localhost/", nil))
-			if res.StatusCode != tc.status || (res.Header.Get("Retry-After") != "") != tc.retry {
-				t.Errorf("%d, Retry-After %q; want %d", res.StatusCode, res.Header.Get("Retry-After"), tc.status)
-			}
-			text, _, advised := strings.Cut(body, "Run 'ten ")
-			if !advised && tc.status != http.StatusOK {
-				t.Errorf("the page on localhost names no command: %s", body)
-			}
-			if strings.Contains(body, "secret") || strings.Contains(text, "app:a") {
-				t.Errorf("the page tells of the inside: %s", body)
-			}
-			if n := g.waker.count(api.Ref{Service: "app", ID: "a"}); tc.wakes >= 0 && n != tc.wakes {
-				t.Errorf("%d wakes, want %d", n, tc.wakes)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				g := newBubbleRig(t, func(c *Config) { c.QueueAllowance = 40 * time.Millisecond })
+				tc.set(g)
+				res, body := g.do(g.request(http.MethodGet, "a.app.localhost/", nil))
+				if res.StatusCode != tc.status || (res.Header.Get("Retry-After") != "") != tc.retry {
+					t.Errorf("%d, Retry-After %q; want %d", res.StatusCode, res.Header.Get("Retry-After"), tc.status)
+				}
+				text, _, advised := strings.Cut(body, "Run 'ten ")
+				if !advised && tc.status != http.StatusOK {
+					t.Errorf("the page on localhost names no command: %s", body)
+				}
+				if strings.Contains(body, "secret") || strings.Contains(text, "app:a") {
+					t.Errorf("the page tells of the inside: %s", body)
+				}
+				if n := g.waker.count(api.Ref{Service: "app", ID: "a"}); tc.wakes >= 0 && n != tc.wakes {
+					t.Errorf("%d wakes, want %d", n, tc.wakes)
+				}
+			})
 		})
 	}
 }
@@ -208,12 +212,7 @@ func TestCrashMidRequest(t *testing.T) {
 }
 
 func TestDialErrors(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dead := tcp(ln.Addr().String())
-	_ = ln.Close()
+	dead := tcp(nettest.Refusing(t))
 	t.Run("noticed and restarted", func(t *testing.T) {
 		g := newRig(t)
 		ref := g.open("app:a", dead)

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -62,9 +63,7 @@ func serve(t *testing.T, h http.HandlerFunc) string {
 // refusing returns the URL of a server that is gone.
 func refusing(t *testing.T) string {
 	t.Helper()
-	s := httptest.NewServer(nil)
-	defer s.Close()
-	return s.URL
+	return "http://" + nettest.Refusing(t)
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

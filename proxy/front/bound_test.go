@@ -59,27 +59,16 @@ func TestShortageOfDescriptors(t *testing.T) {
 		t.Fatal(err)
 	}
 	short := before
-	short.Cur = uint64(client + 10)
+	short.Cur = 0 // so that no descriptor helps which an earlier test frees late
 	if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &short); err != nil {
 		t.Fatal(err)
 	}
-	var taken []*os.File
 	release := sync.OnceFunc(func() {
-		for _, f := range taken {
-			_ = f.Close()
-		}
 		if err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &before); err != nil {
 			t.Error(err)
 		}
 	})
 	defer release()
-	for {
-		f, err := os.Open(os.DevNull)
-		if err != nil {
-			break
-		}
-		taken = append(taken, f)
-	}
 	if err := syscall.Connect(client, &syscall.SockaddrInet4{Port: int(addr.Port()), Addr: addr.Addr().As4()}); err != nil {
 		t.Fatal(err)
 	}
@@ -101,12 +90,8 @@ func TestShortageOfDescriptors(t *testing.T) {
 
 // TestDescriptorsAreKept: visitors leave some to the rest of the process.
 func TestDescriptorsAreKept(t *testing.T) {
-	f, err := os.Open(os.DevNull)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close() //nolint:errcheck // nothing in it
-	bound := NewBound(BoundConfig{Descriptors: int(f.Fd()), Logger: slog.New(slog.DiscardHandler)})
+	const standardStreams = 3 // every connection has a higher number, whatever earlier tests free
+	bound := NewBound(BoundConfig{Descriptors: standardStreams, Logger: slog.New(slog.DiscardHandler)})
 	s, _ := start(t, listen(t), Config{Bound: bound, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
 	if got := ask(t, dialFrom(t, "127.0.0.1", s.address())); got != 0 {
 		t.Errorf("answered with %d", got)

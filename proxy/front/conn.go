@@ -87,8 +87,9 @@ func SawContentLength(ctx context.Context) bool {
 // moment without an answer the client gets a 100 Continue, which every client of HTTP/1.1 must accept at
 // any time (RFC 9110, 15.2). One that has gone resets the connection.
 type halfClosed struct {
-	state atomic.Int32
-	mu    sync.Mutex // held while the first bytes of an answer may be sent
+	patience time.Duration
+	state    atomic.Int32
+	mu       sync.Mutex // held while the first bytes of an answer may be sent
 }
 
 // The states of the answer to the present request. The state is set to noAnswer before the first request
@@ -121,7 +122,7 @@ func (h *halfClosed) wait(nc *net.TCPConn) error {
 	if err != nil {
 		return io.EOF
 	}
-	timer := time.AfterFunc(patience, func() {
+	timer := time.AfterFunc(h.patience, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.state.Load() == noAnswer {

@@ -66,6 +66,7 @@ type Server struct {
 	bound *Bound
 	inner http.Handler
 
+	patience time.Duration // with a half-closed connection
 	shedding *rate.Limiter // bounds how often idle connections are closed
 
 	draining atomic.Bool
@@ -90,6 +91,7 @@ func New(cfg Config) *Server {
 	s := &Server{
 		tls: cfg.TLS != nil, inner: cfg.Handler, grace: cmp.Or(cfg.Grace, DefaultGrace),
 		stall: cmp.Or(cfg.StallTimeout, DefaultStallTimeout), bound: cfg.Bound,
+		patience: patience,
 		shedding: rate.NewLimiter(rate.Every(time.Second), 1),
 		quiet:    make(chan struct{}, 1), gone: make(chan struct{}, 1), listeners: make(map[*listener]struct{}),
 	}

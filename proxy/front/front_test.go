@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -24,10 +25,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // start serves a handler on ln and returns the server and a function that waits for
 // Serve to return.
-func start(t testing.TB, ln net.Listener, cfg Config) (*Server, func()) {
+func start(t testing.TB, ln net.Listener, cfg Config, change ...func(*Server)) (*Server, func()) {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
 	s := New(cfg)
+	for _, f := range change {
+		f(s)
+	}
 	served := make(chan error, 1)
 	go func() { served <- s.Serve(ln) }()
 	wait := sync.OnceFunc(func() {
@@ -226,9 +230,10 @@ func TestDrainTellsKeptConnections(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	proto := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Proto) })
 	s, _ := start(t, listen(t), Config{
 		ReadHeaderTimeout: 50 * time.Millisecond, IdleTimeout: 50 * time.Millisecond,
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.Proto) }),
+		Handler: proto,
 	})
 	for name, text := range map[string]string{"slow head": "GET / HTTP/1.1\r\nHost:", "nothing": "", "idle": "GET / HTTP/1.1\r\nHost: x\r\n\r\n"} {
 		nc, err := net.Dial("tcp", s.address())
@@ -237,15 +242,14 @@ func TestLimits(t *testing.T) {
 		}
 		_, _ = io.WriteString(nc, text)
 		_ = nc.SetReadDeadline(time.Now().Add(10 * time.Second))
-		if _, err := io.Copy(io.Discard, nc); err != nil {
+		// A server that gives up before it has read the text resets the connection.
+		if _, err := io.Copy(io.Discard, nc); err != nil && !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("%s: not closed: %v", name, err)
 		}
 		_ = nc.Close()
 	}
-	h2 := &http.Transport{Protocols: new(http.Protocols)}
-	h2.Protocols.SetUnencryptedHTTP2(true)
-	defer h2.CloseIdleConnections()
-	res, err := (&http.Client{Transport: h2}).Get("http://" + s.address())
+	s, _ = start(t, listen(t), Config{Handler: proto})
+	res, err := (&http.Client{Transport: http2Transport(t)}).Get("http://" + s.address())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -83,7 +83,7 @@ func (l *listener) admit(nc net.Conn) net.Conn {
 		_ = tcp.Close() // without an answer, which would need room too
 		return nil
 	}
-	return &tcpConn{TCPConn: tcp, place: p}
+	return &tcpConn{TCPConn: tcp, place: p, half: halfClosed{patience: l.server.patience}}
 }
 
 // Close implements net.Listener and does nothing. http.Server calls it when it stops accepting, but only

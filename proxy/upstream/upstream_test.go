@@ -146,7 +146,7 @@ func TestPoolReuses(t *testing.T) {
 }
 
 func TestPoolForgets(t *testing.T) {
-	p, conns := pair(t, "unix", filepath.Join(t.TempDir(), "s"), Config{MaxIdle: 1, IdleTimeout: 20 * time.Millisecond})
+	p, conns := pair(t, "unix", filepath.Join(t.TempDir(), "s"), Config{MaxIdle: 1, IdleTimeout: time.Hour})
 	one, err := p.Get(t.Context(), soon(), false)
 	if err != nil {
 		t.Fatal(err)
@@ -160,6 +160,11 @@ func TestPoolForgets(t *testing.T) {
 	if !two.aborted.Load() {
 		t.Error("kept more than MaxIdle")
 	}
+	p, conns = pair(t, "unix", filepath.Join(t.TempDir(), "s"), Config{IdleTimeout: 20 * time.Millisecond})
+	if one, err = p.Get(t.Context(), soon(), false); err != nil {
+		t.Fatal(err)
+	}
+	exchange(t, one, <-conns)
 	for end := soon(); !one.aborted.Load(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("an idle connection is kept for ever")
