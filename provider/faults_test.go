@@ -15,6 +15,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/provider/acctest"
 )
 
@@ -320,12 +321,10 @@ func TestTokens(t *testing.T) {
 // An error that every resource meets is told of each, and once with what to do.
 func TestOneCure(t *testing.T) {
 	c := acctest.Here(t, 1, acctest.Config{})
-	gone := httptest.NewServer(nil)
-	gone.Close()
 	w := acctest.Workspace(t, t.TempDir())
 	for cure, provider := range map[string]string{
 		"TEN_TOKEN":     acctest.Provider(c.Endpoints, "ten_000000000000_"+strings.Repeat("A", 43)),
-		"TEN_ENDPOINTS": acctest.Provider([]string{gone.URL}, c.Token),
+		"TEN_ENDPOINTS": acctest.Provider([]string{"http://" + nettest.Refusing(t)}, c.Token),
 	} {
 		w.Write("main.tf", need+provider+`
 resource "ten_service" "s" {
@@ -371,5 +370,29 @@ resource "ten_instance" "one" {
 		} else if !strings.Contains(strings.Join(strings.Fields(strings.ReplaceAll(outs[n], "│", " ")), " "), "web:one exists already") {
 			t.Errorf("the other one was told\n%s", outs[n])
 		}
+	}
+}
+
+// Ctrl-C comes between a write and its answer: the object is in the state.
+func TestInterruptBeforeTheAnswer(t *testing.T) {
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			interrupt()
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprint(w, `{"service":"web","name":"green","replicas":1,"revision":7}`)
+	}))
+	defer server.Close()
+	p := acctest.Speak(t)
+	p.Must(nil, p.Configure(config{"endpoints": []any{server.URL}}))
+	s := p.Schemas.ResourceSchemas["ten_fleet"]
+	fleet := p.Value(s, config{"service": "web", "name": "green", "replicas": 1, "wait_for": "none"})
+	made, err := p.ApplyResourceChange(ctx, &tfprotov6.ApplyResourceChangeRequest{
+		TypeName: "ten_fleet", PriorState: p.Null(s), PlannedState: fleet, Config: fleet,
+	})
+	if p.Must(err, made.Diagnostics); p.Map(s, made.NewState) == nil {
+		t.Error("the state lacks the fleet")
 	}
 }

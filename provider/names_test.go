@@ -75,7 +75,7 @@ func TestNameTaken(t *testing.T) {
 	c := acctest.Here(t, 1, acctest.Config{}) // no election ends within its time-outs
 	impatient := `timeouts = { create = "1s" }`
 	mine := acctest.Workspace(t, t.TempDir())
-	mine.Write("main.tf", need+c.HCL("%s", oneOfEach("mine", impatient)))
+	mine.Write("main.tf", need+c.HCL("%s", oneOfEach("mine", "")))
 	mine.Run("apply", "-auto-approve")
 	made := revisions(t, c.Client)
 	ids := map[string]string{"ten_instance": "web:blue", "ten_fleet": "web:green", "ten_route": "shop", "ten_token": "0123456789ab"}

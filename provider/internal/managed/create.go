@@ -54,8 +54,10 @@ func (r *Resource[M, O, P]) Create(ctx context.Context, req resource.CreateReque
 func (r *Resource[M, O, P]) create(ctx context.Context, c *client.Client, want *O) (*O, error) {
 	patience, cancel := context.WithTimeout(ctx, nameWait)
 	defer cancel()
+	writing, done := withGrace(ctx)
+	defer done()
 	for {
-		got, err := r.kind.Put(ctx, c, want, new(uint64))
+		got, err := r.kind.Put(writing, c, want, new(uint64))
 		if !IsCode(err, api.CodeStaleRevision) {
 			return got, err
 		}
@@ -67,7 +69,7 @@ func (r *Resource[M, O, P]) create(ctx context.Context, c *client.Client, want *
 			return nil, err
 		}
 		if offer != nil {
-			got, err := r.kind.Put(ctx, c, want, offer.Revision)
+			got, err := r.kind.Put(writing, c, want, offer.Revision)
 			offer.Taken <- err
 			return got, err
 		}

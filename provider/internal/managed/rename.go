@@ -28,6 +28,11 @@ func (r *Resource[M, O, P]) formerKey(ctx context.Context, state tfsdk.State, wa
 // put replaces an object, unless somebody else has changed it since the plan was made. From is the
 // object's name if it gets another one.
 func (r *Resource[M, O, P]) put(ctx context.Context, c *client.Client, from Key, want *O, known *uint64) (*O, error) {
+	if r.kind.Wait != nil { // the state has to note the wait that is left
+		var done context.CancelFunc
+		ctx, done = withGrace(ctx)
+		defer done()
+	}
 	if from == nil {
 		got, err := r.kind.Put(ctx, c, want, known)
 		if IsCode(err, api.CodeStaleRevision) {
