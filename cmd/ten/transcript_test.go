@@ -5,7 +5,6 @@ import (
 	"context"
 	"flag"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -17,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/install"
 )
@@ -220,9 +220,7 @@ func (w *world) change(t *testing.T, what string) {
 			<-r.Context().Done()
 		}
 	case "server":
-		s := httptest.NewServer(nil)
-		s.Close()
-		w.env["TENEMENT_SERVER"] = s.URL
+		w.env["TENEMENT_SERVER"] = "http://" + nettest.Refusing(t)
 	default:
 		t.Fatalf("unknown directive %q", what)
 	}

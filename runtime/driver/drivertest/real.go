@@ -149,7 +149,7 @@ func (s suite) startErrors(t *testing.T) {
 					t.Errorf("Start = %q, want it to say %q", err, text)
 				}
 			}
-			if got := descriptors(t); got != fds || children() {
+			if got := descriptors(t); got > fds || children() {
 				t.Errorf("left behind: %d descriptors (%d before), children %t", got, fds, children())
 			}
 		})

@@ -79,7 +79,7 @@ func relay(program string, life *os.File, session bool) error {
 	return err
 }
 
-// inodeOf returns the inode of the socket that listens on a port. A program with a kernel of
+// inodeOf returns the inode of the socket that listens on a port of 127.0.0.1. A program with a kernel of
 // its own could not tell it.
 func inodeOf(port int) (uint64, error) {
 	b, err := os.ReadFile("/proc/net/tcp")
@@ -88,7 +88,7 @@ func inodeOf(port int) (uint64, error) {
 	}
 	for line := range strings.Lines(string(b)) {
 		// Local address, its port in hexadecimal, state 0A for one that listens; the inode.
-		if f := strings.Fields(line); len(f) > 9 && f[3] == "0A" && strings.HasSuffix(f[1], fmt.Sprintf(":%04X", port)) {
+		if f := strings.Fields(line); len(f) > 9 && f[3] == "0A" && f[1] == fmt.Sprintf("0100007F:%04X", port) {
 			return strconv.ParseUint(f[9], 10, 64)
 		}
 	}
