@@ -29,11 +29,7 @@ copy of the data until 'ten storage gc --all'.`,
 		Example:           "  ten migrate notes:alice --to three\n  ten migrate notes:alice",
 		Args:              between(1, 1),
 		ValidArgsFunction: complete(1, a.instanceNames),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ref, err := api.ParseRef(args[0])
-			if err != nil {
-				return refused(cmd, err)
-			}
+		RunE: onInstance(func(cmd *cobra.Command, ref api.Ref, _ []string) error {
 			var names map[string]string
 			in, err := fetch(cmd.Context(), a, "moving "+ref.String(), moveTime, func(c *client.Client, ctx context.Context) (_ *api.Instance, err error) {
 				if names, err = namesByID(ctx, c); err != nil {
@@ -48,7 +44,7 @@ copy of the data until 'ten storage gc --all'.`,
 				return err
 			}
 			return a.printResult(in, "%s is %s on %s", ref, in.State(), cmp.Or(names[in.Node], in.Node))
-		},
+		}),
 	}
 	cmd.Flags().StringVar(&move.To, "to", "", "the new `server` (default: the best other one)")
 	must(cmd.RegisterFlagCompletionFunc("to", completeFlag(a.nodeNames)))

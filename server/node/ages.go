@@ -6,6 +6,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/backups"
+	"github.com/tenement-fleet/tenement/server/peering"
 )
 
 // withAges is an httpapi.Storage whose list says how old each instance's copies are.
@@ -17,9 +18,12 @@ type withAges struct {
 
 // Usages also lists the instances of servers that did not answer: their copies matter most.
 func (w withAges) Usages(ctx context.Context) ([]api.Storage, error) {
-	all, err := w.anywhere.Usages(ctx)
+	all, err := peering.Usages.At(ctx, w.calls, w.node.ID(), peering.Empty{})
 	if err != nil {
 		return nil, err
+	}
+	for _, answer := range peering.Usages.Gather(ctx, w.calls, peering.Empty{}) {
+		all = append(all, answer...)
 	}
 	measured := make(map[api.Ref]bool, len(all))
 	for n := range all {

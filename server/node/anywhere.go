@@ -57,10 +57,6 @@ func (a anywhere) RemoveSnapshot(ctx context.Context, ref api.Ref, name string) 
 	return peering.Err(peering.RemoveSnapshot.Do(ctx, a.calls, peering.Named{Ref: ref, Name: name}))
 }
 
-func (a anywhere) Usages(ctx context.Context) ([]api.Storage, error) {
-	return peering.Usages.Do(ctx, a.calls, peering.Empty{})
-}
-
 func (a anywhere) Leftovers(ctx context.Context) ([]api.Leftover, error) {
 	return peering.Leftovers.Do(ctx, a.calls, peering.Empty{})
 }

@@ -119,11 +119,20 @@ func TestBackupWithoutAServerIsIncomplete(t *testing.T) {
 		cluster(nodes).write(t, ref(id))
 	}
 	add("old")
-	b.backUp(true)
+	first := b.backUp(true)
 	add("new")
 	nodes[1].Stop() // n1 has answered add from the state, so it knows of the data
 	if made := b.backUp(false); !strings.Contains(made.Problem, "n2") || !b.unwell() {
 		t.Errorf("got %q, want a problem that names n2, also in the health", made.Problem)
+	}
+	all, err := b.Client.Storages(t.Context())
+	if err != nil || len(all) != 2 {
+		t.Fatalf("got %v, %v; want the instances of the stopped server", all, err)
+	}
+	for n, want := range []api.StorageBackup{{}, {TakenAt: first.Time}} { // new, old
+		if got := all[n].Backup; !all[n].Unmeasured || got == nil || !got.TakenAt.Equal(want.TakenAt) {
+			t.Errorf("got %+v with %+v, want %+v", all[n], got, want)
+		}
 	}
 
 	b = withPlan(t, plan, servertest.Start(t, servertest.Config{}))
