@@ -77,7 +77,7 @@ func (n *Node) DrainPeers(ctx context.Context) error { return n.peers.Port.Drain
 // stopLimit is how long the programs may take to end.
 const stopLimit = 30 * time.Second
 
-// StopPrograms stops all programs. It kills them once hurry is closed.
+// StopPrograms stops all programs and replicates their last writes. It kills them once hurry is closed.
 func (n *Node) StopPrograms(ctx context.Context, hurry <-chan struct{}) error {
 	err := within.Limit(ctx, stopLimit, func(ctx context.Context) error {
 		patient, cancel := context.WithCancel(ctx)
@@ -98,6 +98,7 @@ func (n *Node) StopPrograms(ctx context.Context, hurry <-chan struct{}) error {
 		n.log.Warn("the programs are killed")
 		return n.agent.KillAll(ctx)
 	})
+	n.sendLastReplicas(ctx, hurry)
 	err = errors.Join(err, n.storage.Unmount())
 	if n.cfg.CloseMetadata {
 		machine.OpenMetadata(n.log)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -18,6 +19,28 @@ func (n *Node) openReplicas(context.Context, Config) error {
 		Room: func() error { return checkRoom(n.cfg.DataDir) }, Now: n.now, Logger: n.log,
 	})
 	return n.registry.Register(n.replicas)
+}
+
+// sendLastReplicas keeps an orderly end from costing writes: the instances are about to fail over. It gives
+// up once hurry is closed or no leader can record them.
+func (n *Node) sendLastReplicas(ctx context.Context, hurry <-chan struct{}) {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	watching.Go(func() {
+		defer cancel()
+		_ = within.Poll(ctx, func() (bool, error) { // fails when the sending is done
+			select {
+			case <-hurry:
+				return true, nil
+			default:
+				_, _, led := n.consensus.Leader()
+				return !led || n.Err() != nil, nil
+			}
+		})
+	})
+	n.replicas.AwaitAll(ctx)
 }
 
 // replicaSource implements replicas.Instances. The agent is opened after the replicas.

@@ -96,7 +96,7 @@ func (k *Keeper) problemOf(v *state.View, in *api.Instance, p *progress, want, c
 		why = k.shortage(v).Error()
 	}
 	switch {
-	case have < want && (late || candidates < want):
+	case have < want && (late || candidates < want || p.err != nil):
 		return api.Health{State: "few replicas", Reason: fmt.Sprintf("%s has %d of %d replicas: %s", in.Ref(), have, want, why)}
 	case late && !p.behind.IsZero():
 		return api.Health{State: "old replica", Reason: fmt.Sprintf("the replica of %s is %s behind: %s", in.Ref(), p.age(k.cfg.Now()), why)}

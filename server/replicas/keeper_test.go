@@ -70,7 +70,7 @@ func (atHolder) ID() string { return "holder" }
 
 // withPair calls f once the holder has a replica with the text "first".
 func withPair(t *testing.T, f func(*testing.T, *pair)) {
-	_, err := chunks.Pack(make([]byte, 1000)).Unpack() // zstd makes its channels once, and no bubble may own them
+	_, err := chunks.PackQuickly(make([]byte, 1000)).Unpack() // zstd makes its channels once, and no bubble may own them
 	must(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		data, err := os.OpenRoot(t.TempDir())
@@ -227,5 +227,30 @@ func TestRemoveLeavesNoChunk(t *testing.T) {
 		if other, own := usedAfter(api.Ref{Service: "app", ID: "b"}), usedAfter(tenant); all == 0 || other != all || own != 0 {
 			t.Errorf("%d bytes, %d after another's removal, %d after its own", all, other, own)
 		}
+	})
+}
+
+func TestAnOrderlyEndCostsNoWrites(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.awake.Store(true)
+		must(t, p.data.WriteFile("file", []byte("last"), 0o600))
+		p.owner.AwaitAll(t.Context())
+		p.failsOverTo("last", "")
+	})
+}
+
+func TestAServerThatComesUpGetsTheReplicaAtOnce(t *testing.T) {
+	withPair(t, func(t *testing.T, p *pair) {
+		p.state.do(state.Command{NodeStatus: &state.NodeStatus{ID: "holder", Status: api.NodeDown}})
+		p.owner.Await(t.Context(), tenant)
+		if recordOf(p.state.View(), tenant).Overdue {
+			t.Error("a replica that has everything is overdue")
+		}
+		p.sleepWith("second")
+		time.Sleep(40 * time.Second)
+		expectProblem(t, p.owner, "few replicas")
+		p.state.do(state.Command{NodeStatus: &state.NodeStatus{ID: "holder", Status: api.NodeUp}})
+		time.Sleep(time.Second)
+		p.failsOverTo("second", "")
 	})
 }

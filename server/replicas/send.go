@@ -43,6 +43,8 @@ func (k *Keeper) candidates(v *state.View) (nodes []*api.Node) {
 	return nodes
 }
 
+var errFewServers = errors.New("too few other servers are up: add one, or lower storage_replicas")
+
 // shortage says why there are no more candidates. The caller holds mu.
 func (k *Keeper) shortage(v *state.View) error {
 	for n := range v.Nodes() {
@@ -50,7 +52,7 @@ func (k *Keeper) shortage(v *state.View) error {
 			return r.err
 		}
 	}
-	return errors.New("too few other servers are up: add one, or lower storage_replicas")
+	return errFewServers
 }
 
 // call runs f, which talks to a node. It ends f early when the cluster gives that node up.

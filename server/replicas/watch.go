@@ -2,7 +2,9 @@ package replicas
 
 import (
 	"context"
+	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -103,10 +105,14 @@ func (k *Keeper) watch(ctx context.Context) {
 	}
 }
 
-// markOverdue tells the state that replicas lack changes, so that a failover can say so.
+// markOverdue tells the state that replicas lack changes, so that a failover can say so. It skips those
+// that only lack a holder.
 func (k *Keeper) markOverdue(ctx context.Context, refs ...api.Ref) {
 	var reports []state.ReplicaReport
 	v := k.cfg.State.View()
+	k.mu.Lock()
+	refs = slices.DeleteFunc(refs, func(ref api.Ref) bool { return k.own[ref] == nil || k.own[ref].behind.IsZero() })
+	k.mu.Unlock()
 	for _, ref := range refs {
 		r := recordOf(v, ref)
 		if in, _, ok := k.owned(v, ref); ok && r.Picture != "" && !r.Overdue && len(reports) < reportMost {
@@ -174,11 +180,12 @@ func (k *Keeper) look() (late []api.Ref, watching bool) {
 			p.fallBehind(now)
 		}
 		changed := p.isDue(active, svc.ReplicateEvery().Std(), now) || r.Overdue
-		if changed && p.isLate(now) && !p.behind.IsZero() {
+		if changed && p.isLate(now) {
 			late = append(late, in.Ref())
 		}
 		switch {
-		case p.next != nil || p.current != nil || now.Before(p.retryAt):
+		case p.next != nil || p.current != nil:
+		case now.Before(p.retryAt) && (len(others) == 0 || !errors.Is(p.err, errFewServers)):
 		case !p.empty && k.needsRepair(v, &r, svc.StorageReplicas, others):
 			k.ask(k.copies, in.Ref(), false)
 		case changed:
@@ -259,6 +266,23 @@ func (k *Keeper) Await(ctx context.Context, ref api.Ref) {
 	case <-time.After(awaitMost):
 		k.markOverdue(ctx, ref)
 	case <-ctx.Done():
+	}
+}
+
+// AwaitAll is Await for all instances here whose replicas may lack changes.
+func (k *Keeper) AwaitAll(ctx context.Context) {
+	var waits sync.WaitGroup
+	defer waits.Wait()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	v := k.cfg.State.View()
+	for in := range v.InstancesOn(k.cfg.State.ID()) {
+		if _, _, ok := k.owned(v, in.Ref()); !ok {
+			continue
+		}
+		if p := k.progressOf(v, in); k.observe(p, in) || !p.behind.IsZero() {
+			waits.Go(func() { k.Await(ctx, in.Ref()) })
+		}
 	}
 }
 
