@@ -22,7 +22,7 @@ func (n *Node) ApplyForwarded(ctx context.Context, from string, batch []Forwarde
 	for i := range batch {
 		c, err := n.readForwarded(from, &batch[i])
 		if err == nil && term != 0 {
-			if res, changes := n.store.Preview(c); !changes {
+			if res, changes := n.preview(ctx, c); !changes {
 				unchanged[i] = res
 				continue
 			}

@@ -31,6 +31,22 @@ type fsm struct {
 	ahead    uint64
 	last     uint64 // entry that was applied
 	restores int    // how often the state was replaced
+
+	// progress has last for those who must not wait for mu. It is nil before the first entry.
+	progress atomic.Pointer[progress]
+}
+
+// progress is how far the log has been applied.
+type progress struct {
+	last   uint64
+	passed chan struct{} // closed when there is a newer one
+}
+
+// publish makes last known. The caller holds the lock.
+func (f *fsm) publish() {
+	if before := f.progress.Swap(&progress{f.last, make(chan struct{})}); before != nil {
+		close(before.passed)
+	}
 }
 
 // Apply implements raft.FSM.
@@ -81,6 +97,7 @@ func (f *fsm) apply(logs []*raft.Log) []any {
 			out[i], results = results[0], results[1:]
 		}
 	}
+	f.publish()
 	return out
 }
 
@@ -124,6 +141,7 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		}
 		f.ahead, f.last = 0, index
 		f.restores++
+		f.publish()
 	}
 	if f.restored == nil || index == 0 {
 		return nil

@@ -16,7 +16,7 @@ func (n *Node) propose(ctx context.Context, c *state.Command) (state.Result, err
 	// The leader's state holds everything acknowledged. So a command that would change nothing
 	// now, or fail, needs no place in the log. Reports and placements nearly always change something.
 	if term := n.leadsIn(); term != 0 && c.Report == nil && c.Place == nil {
-		if res, changes := n.store.Preview(c); !changes {
+		if res, changes := n.preview(ctx, c); !changes {
 			if err := n.stillLeads(ctx, term); err != nil {
 				return state.Result{}, err
 			}
@@ -27,6 +27,22 @@ func (n *Node) propose(ctx context.Context, c *state.Command) (state.Result, err
 		return state.Result{}, err
 	}
 	return n.write(ctx, c)
+}
+
+// preview reports whether a command would change the leader's state, and its result if not. That
+// result is final, so it must rest on every committed command.
+func (n *Node) preview(ctx context.Context, c *state.Command) (res state.Result, changes bool) {
+	seen := n.View()
+	if res, changes = n.store.Preview(c); changes {
+		return res, true
+	}
+	if err := n.awaitCommitted(ctx); err != nil {
+		return state.Result{Err: err}, false
+	}
+	if n.View() == seen {
+		return res, false
+	}
+	return n.store.Preview(c)
 }
 
 // checkWritable returns nil if a command may be written: every member knows what it means, and

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/hashicorp/raft"
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
@@ -43,11 +44,7 @@ func (n *Node) WaitIndex(ctx context.Context, index uint64) (*state.View, error)
 // node, before the call.
 func (n *Node) ConsistentView(ctx context.Context) (*state.View, error) {
 	return atLeader(ctx, n,
-		func() (*state.View, error) {
-			term := n.leadsIn()
-			v := n.View()
-			return v, n.stillLeads(ctx, term)
-		},
+		func() (*state.View, error) { return n.verifiedView(ctx) },
 		func(leader string) (*state.View, error) {
 			if n.cfg.ReadIndex == nil {
 				return nil, errNotLeader
@@ -69,9 +66,51 @@ func (n *Node) ConsistentView(ctx context.Context) (*state.View, error) {
 // VerifiedIndex is the leader's side of [Config.ReadIndex]: an index that is not before
 // that of anything that was acknowledged before the call.
 func (n *Node) VerifiedIndex(ctx context.Context) (uint64, error) {
+	v, err := n.verifiedView(ctx)
+	return v.Index(), err
+}
+
+// verifiedView returns the leader's view. Without an error, no node had a newer one before the call.
+func (n *Node) verifiedView(ctx context.Context) (*state.View, error) {
 	term := n.leadsIn()
-	index := n.Index()
-	return index, n.stillLeads(ctx, term)
+	if term == 0 {
+		return n.View(), errNotLeader
+	}
+	if err := n.awaitCommitted(ctx); err != nil {
+		return n.View(), err
+	}
+	v := n.View()
+	return v, n.stillLeads(ctx, term)
+}
+
+// awaitCommitted returns once the leader has applied every command that is committed now. A follower
+// may have applied one first, and have acted on it.
+func (n *Node) awaitCommitted(ctx context.Context) error {
+	for commit := n.raft.CommitIndex(); ; {
+		applied := n.fsm.progress.Load() // a leader has applied its barrier
+		if applied.last >= commit {
+			return nil
+		}
+		var entry raft.Log
+		if err := n.disk.GetLog(commit, &entry); errors.Is(err, raft.ErrLogNotFound) {
+			return nil // a snapshot has replaced it
+		} else if err != nil {
+			return stopped(err)
+		}
+		if entry.Type != raft.LogCommand { // it may never reach the state machine
+			commit--
+			continue
+		}
+		select {
+		case <-applied.passed:
+		case <-ctx.Done():
+			return waited(ctx, "wait for committed writes")
+		case <-n.closing:
+			return errClosing
+		case <-n.latch.Done():
+			return stopped(n.latch.Err())
+		}
+	}
 }
 
 // stillLeads returns nil if this node leads in the given term, and has led all the time
