@@ -108,11 +108,18 @@ func TestRawAPI(t *testing.T) {
 	index := created.header.Get("X-Tenement-Index")
 	blocked := make(chan answer, 1)
 	go func() {
-		a, err := s.raw(ctx, token, "GET /api/services/web?index="+index+"&wait=60s", "")
-		if err != nil {
-			t.Errorf("blocking query: %v", err)
+		for after := index; ; { // the cluster's own writes end the query too
+			a, err := s.raw(ctx, token, "GET /api/services/web?index="+after+"&wait=60s", "")
+			if err != nil {
+				t.Errorf("blocking query: %v", err)
+			}
+			at := a.header.Get("X-Tenement-Index")
+			if at == after || a.header.Get("ETag") != etag {
+				blocked <- a
+				return
+			}
+			after = at
 		}
-		blocked <- a
 	}()
 	changed := do(200, "PUT /api/services/web\nIf-Match: "+etag, strings.Replace(spec, "{", `{"idle_timeout": 60,`, 1))
 	if a := <-blocked; a.status != 200 || a.header.Get("ETag") != changed.header.Get("ETag") {

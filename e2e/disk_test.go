@@ -89,7 +89,7 @@ func TestDiskFull(t *testing.T) {
 	s.terminate()
 	s.start()
 	still("after a restart")
-	if in := s.waitState("app:one", api.StateRunning); in.Observed.PID == pid {
+	if in := s.waitState("app:one", api.StateRunning, api.StateAsleep); in.Observed.PID == pid {
 		t.Errorf("it slept, and has pid %d still", pid)
 	}
 
@@ -167,9 +167,12 @@ func TestDiskFullOfOne(t *testing.T) {
 	for _, id := range []string{"a", "b", "c"} {
 		full.want(id+".app.localhost", "/", id)
 	}
-	if out, _, code := one.exec("health"); code != 1 || !strings.Contains(out, "its disk is full") {
-		t.Errorf("health: exit %d:\n%s", code, out)
-	}
+	until(t, patience, func() error { // the probe of a busy server may come too late for one answer
+		if out, _, code := one.exec("health"); code != 1 || !strings.Contains(out, "its disk is full") {
+			return fmt.Errorf("health: exit %d:\n%s", code, out)
+		}
+		return nil
+	})
 
 	free()
 	until(t, patience, well)

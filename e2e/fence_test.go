@@ -40,10 +40,13 @@ func TestLeaseEndsWithoutTen(t *testing.T) {
 		waitGone(t, at[s])
 	}
 	for _, s := range []*ten{killed, hung} {
-		b, err := os.ReadFile(filepath.Join(s.dataDir, ".ten", "guard.log"))
-		if err != nil || !strings.Contains(string(b), fmt.Sprintf(`"pid":%d`, at[s])) {
-			t.Errorf("the guard does not say that it killed %d: %q, %v", at[s], b, err)
-		}
+		until(t, patience, func() error { // the guard kills first
+			b, _ := os.ReadFile(filepath.Join(s.dataDir, ".ten", "guard.log"))
+			if !strings.Contains(string(b), fmt.Sprintf(`"pid":%d`, at[s])) {
+				return fmt.Errorf("the guard does not say that it killed %d: %q", at[s], b)
+			}
+			return nil
+		})
 	}
 	b, err := os.ReadFile(beats)
 	if err != nil {

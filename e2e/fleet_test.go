@@ -129,10 +129,20 @@ func (s *ten) cluster() api.ClusterStatus {
 	return c
 }
 
+// catchUp returns once the server has every write that another server has answered.
+func (s *ten) catchUp() {
+	s.t.Helper()
+	until(s.t, patience, func() error {
+		_, err := s.local(s.t.Context(), "GET", "/api/services?consistent", nil)
+		return err
+	})
+}
+
 // owners returns on which server each instance of the fleet is, and its pid; it waits
 // until all run.
 func (f *fleet) owners(by *ten, refs ...string) (owner map[string]*ten, pids map[string]int) {
 	f.t.Helper()
+	by.catchUp()
 	names := map[string]string{}
 	for _, m := range by.cluster().Members {
 		names[m.ID] = m.Name

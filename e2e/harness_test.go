@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/testport"
 )
 
 // binaries built once for all tests, and how long any single wait may take.
@@ -100,7 +101,7 @@ func newTen(t *testing.T, toml string) *ten {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &ten{t: t, dataDir: filepath.Join(dir, "d"), config: filepath.Join(dir, "tenement.toml"), port: freePort(t)}
+	s := &ten{t: t, dataDir: filepath.Join(dir, "d"), config: filepath.Join(dir, "tenement.toml"), port: testport.Reserve(t)}
 	if err := os.WriteFile(s.config, []byte(toml), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -445,16 +446,6 @@ func (l *tail) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.String()
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return ln.Addr().(*net.TCPAddr).Port
 }
 
 // cleanEnv is the test's environment without what would steer ten.

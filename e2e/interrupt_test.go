@@ -26,7 +26,7 @@ func TestCtrlC(t *testing.T) {
 	config := appConfig(`isolation = "process"`, "") + `
 [service.stubborn]
 command = "sh"
-args = ["-c", "trap '' TERM; while :; do sleep 1; done"]
+args = ["-c", "trap '' TERM; : > $HOME/deaf; while :; do sleep 1; done"]
 isolation = "process"
 stop_timeout = 100
 `
@@ -70,9 +70,10 @@ stop_timeout = 100
 	ended("")
 
 	serve()
-	if out, _, _ := client.run(t, fmt.Sprintf("timeout 2 %s", ten("spawn stubborn:one"))); strings.Contains(out, "error") {
-		t.Fatal(out)
-	}
+	client.enter(t, ten("spawn stubborn:one")+"\n") // the program never gets ready
+	until(t, patience, func() error { _, err := os.Stat(dir + "/d/stubborn/one/deaf"); return err })
+	client.enter(t, interrupt)
+	client.prompted(t)
 	server.enter(t, interrupt)
 	server.await(t, func(out string) bool { return strings.Contains(out, "Ctrl-C again kills them") })
 	ended("killed: ")

@@ -81,13 +81,14 @@ func TestNotes(t *testing.T) {
 }
 
 func notesCommands(t *testing.T, s *ten) {
-	s.want("alice.notes.localhost", "/health", "ok")
-	if out := s.run("health", "notes:alice"); !strings.Contains(out, "healthy") {
-		t.Errorf("health: %q", out)
-	}
-	if out := s.run("logs", "notes:alice", "--search", "POST"); !strings.Contains(out, "POST / 201") {
-		t.Errorf("logs --search: %q", out)
-	}
+	until(t, patience, func() error { // alice falls asleep a second after each request
+		s.want("alice.notes.localhost", "/health", "ok")
+		if out, stderr, code := s.exec("health", "notes:alice"); code != 0 || !strings.Contains(out, "healthy") {
+			return fmt.Errorf("health: exit %d, %s%s", code, out, stderr)
+		}
+		return nil
+	})
+	s.awaitOutput("POST / 201", "logs", "notes:alice", "--search", "POST")
 	if out := s.run("logs", "notes:alice", "--level", "stderr"); strings.Contains(out, "POST / 201") {
 		t.Errorf("logs --level stderr shows stdout: %q", out)
 	}

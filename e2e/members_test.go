@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -92,8 +91,8 @@ func TestRemoveItself(t *testing.T) {
 	t.Parallel()
 	f := startFleet(t, 3, fleetConfig())
 	f.waitWell()
-	at := slices.IndexFunc(f.nodes, func(s *ten) bool { c := s.cluster(); return c.Leader == c.Node })
-	leader, other := f.nodes[at], f.nodes[(at+1)%3]
+	leader, rest := f.leader()
+	other := rest[0]
 	leader.run("node", "remove", leader.flags[3], "--yes")
 	until(t, patience, func() error {
 		if c := other.cluster(); len(c.Members) != 2 {

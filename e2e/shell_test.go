@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/testport"
 )
 
 // laptop is a server in somebody's home directory. Its tenement.toml and the program ./app are in
@@ -294,9 +295,9 @@ func TestShellUnreadableEnv(t *testing.T) {
 // TestShellReasons: spawn, ps, health and the log give the same reason for a failed start.
 func TestShellReasons(t *testing.T) {
 	t.Parallel()
-	port := freePort(t)
+	port := testport.Reserve(t)
 	cases := map[string]struct{ keys, script, want string }{
-		"port":       {"startup_timeout = 2", fmt.Sprintf("PORT=%d exec ./app", port), fmt.Sprintf("($PORT); it listens on :%d", port)},
+		"port":       {"startup_timeout = 3", fmt.Sprintf("PORT=%d exec ./app", port), fmt.Sprintf("($PORT); it listens on :%d", port)},
 		"background": {"", "APP_START_DELAY=1m ./app &", "it went to the background: "},
 		"slow":       {"startup_timeout = 1", "exec sleep 60", "startup_timeout allows 1 s"},
 		"trace": {
@@ -330,12 +331,12 @@ func TestShellReasons(t *testing.T) {
 
 func TestShellFixedPort(t *testing.T) {
 	t.Parallel()
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	port := testport.Reserve(t)
+	taken, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer taken.Close()
-	port := taken.Addr().(*net.TCPAddr).Port
 	l := newLaptop(t, appConfig(fmt.Sprintf("port = %d\nrestart = \"never\"", port), ""), nil)
 	l.start()
 	_, text, _ := l.exec("spawn", "app:a")

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/tenement-fleet/tenement/internal/testport"
 )
 
 // TestVariables: TENEMENT_* variables configure server and client alike, and a bad one is
@@ -85,7 +87,7 @@ func TestPortInUse(t *testing.T) {
 func TestHTTPBind(t *testing.T) {
 	t.Parallel()
 	s := newTen(t, "[settings]\nhttp_bind = \"127.0.0.1\"\n")
-	peers := freePort(t)
+	peers := testport.Reserve(t)
 	s.host, s.flags = "127.0.0.1", []string{"--peer-port", strconv.Itoa(peers), "--gossip-port", "0"}
 	s.start()
 	for port, open := range map[int]bool{s.port: false, peers: true} {
@@ -102,8 +104,8 @@ func TestHTTPBind(t *testing.T) {
 // TestWrongPort: of a program that listens elsewhere than on $PORT the reason says where.
 func TestWrongPort(t *testing.T) {
 	t.Parallel()
-	port := strconv.Itoa(freePort(t))
-	s := startTen(t, appConfig("startup_timeout = 1", "PORT = "+strconv.Quote(port)))
+	port := strconv.Itoa(testport.Reserve(t))
+	s := startTen(t, appConfig("startup_timeout = 3", "PORT = "+strconv.Quote(port)))
 	out, text, code := s.exec("spawn", "app:one")
 	if want := "($PORT); it listens on :" + port; code != 4 || !strings.Contains(text, want) {
 		t.Errorf("spawn: exit %d, %s%s\nwant %q", code, out, text, want)

@@ -65,27 +65,18 @@ func (s *ten) checkStreams(t *testing.T, ref string) {
 	host := id + "." + service + ".localhost"
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+host+"/stream?n=3&d=300ms", nil)
+	s.want(host, "/stream?n=3&d=1ms", "data: 1\n\ndata: 2\n\ndata: 3\n\n")
+	req, err := http.NewRequestWithContext(ctx, "GET", "http://"+host+"/stream?n=2&d=1h", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	begin := time.Now()
 	resp, err := s.client.Do(req)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	var first time.Duration
-	events := 0
-	for sc := bufio.NewScanner(resp.Body); sc.Scan(); {
-		if strings.HasPrefix(sc.Text(), "data: ") {
-			if events++; events == 1 {
-				first = time.Since(begin)
-			}
-		}
-	}
-	if events != 3 || time.Since(begin)-first < 400*time.Millisecond {
-		t.Errorf("through %s: %d events, the first after %s of %s", s.host, events, first, time.Since(begin))
+	if first, err := bufio.NewReader(resp.Body).ReadString('\n'); first != "data: 1\n" {
+		t.Errorf("through %s: the first event of an open stream is %q, %v", s.host, first, err)
 	}
 
 	conn, _, err := websocket.Dial(ctx, "ws://"+host+"/ws", &websocket.DialOptions{

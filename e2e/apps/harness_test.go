@@ -21,6 +21,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/testport"
 )
 
 const (
@@ -44,7 +46,7 @@ func TestApps(t *testing.T) {
 				t.Skipf("%q fails: e2e/apps/install.sh installs what it needs", a.quickIf)
 			}
 			t.Parallel()
-			s := site{t: t, bin: bin, dir: filepath.Join(openDir(t), "site"), appPort: freePort(t, "127.0.0.1")}
+			s := site{t: t, bin: bin, dir: filepath.Join(openDir(t), "site"), appPort: strconv.Itoa(testport.Reserve(t))}
 			s.must(os.Mkdir(s.dir, 0o755))
 			s.sh(a.make)
 			t.Log(s.sh("ten init\n" + a.edit + "\ncat tenement.toml"))
@@ -85,15 +87,6 @@ func openDir(t *testing.T) string {
 	return dir
 }
 
-func freePort(t *testing.T, host string) string {
-	ln, err := net.Listen("tcp", host+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	return strconv.Itoa(ln.Addr().(*net.TCPAddr).Port)
-}
-
 // sh runs a script in the app's directory and returns its output.
 func (s *site) sh(script string) string {
 	s.t.Helper()
@@ -121,7 +114,7 @@ func (s site) serve(t *testing.T, user *syscall.Credential) *site {
 	if user != nil {
 		s.sh(fmt.Sprintf(`chown -hR %d:%d . "$TENEMENT_DATA_DIR"`, user.Uid, user.Gid))
 	}
-	port := freePort(t, bind)
+	port := strconv.Itoa(testport.Reserve(t))
 	cmd := exec.CommandContext(t.Context(), filepath.Join(s.bin, "ten"), "serve",
 		"--bind", bind, "--port", port, "--peer-port", "0", "--gossip-port", "0", "--data-dir", s.dataDir)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.dir, []string{"PATH=/usr/bin:/bin"}, &syscall.SysProcAttr{Credential: user}

@@ -49,7 +49,7 @@ func (f *fleet) load(instances int) *load {
 	l := &load{f: f, stop: stop, began: time.Now(), last: time.Now(), ledger: map[string]entry{}}
 	for w := range writers {
 		r := rand.New(rand.NewPCG(f.rand.Uint64(), 0)) //nolint:gosec // no secret
-		l.wg.Go(func() { l.write(ctx, fmt.Sprintf("w%d-%d", w, f.rand.Uint32()), r) })
+		l.wg.Go(func() { l.write(ctx, fmt.Sprintf("w%d-%d", w, r.Uint32()), r) })
 	}
 	for range requesters {
 		r := rand.New(rand.NewPCG(f.rand.Uint64(), 0)) //nolint:gosec // no secret

@@ -101,6 +101,17 @@ func gone(t *testing.T, c *client.Client, ref api.Ref) {
 	}
 }
 
+// belongs reports whether a process is ten, a child of ten, or names the site's directory. The
+// tests of other packages make namespaces at the same time.
+func belongs(pid, ten int, dir string) bool {
+	has := func(file, text string) bool {
+		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
+		return bytes.Contains(b, []byte(text))
+	}
+	return pid == ten || has("status", fmt.Sprintf("\nPPid:\t%d\n", ten)) ||
+		has("cmdline", dir) || has("environ", dir) || has("mountinfo", dir)
+}
+
 // traces returns, by kind, all that programs of the site could leave on the machine.
 func (s *site) traces(t *testing.T, ten int) map[string][]string {
 	t.Helper()
@@ -119,6 +130,9 @@ func (s *site) traces(t *testing.T, ten int) map[string][]string {
 		if b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); bytes.Contains(b, []byte(dir)) {
 			add("processes", fmt.Sprintf("%d %s", pid, bytes.ReplaceAll(b, []byte{0}, []byte{' '})))
 		}
+		if !belongs(pid, ten, dir) {
+			continue
+		}
 		for _, kind := range []string{"net", "mnt", "pid", "user", "ipc", "uts", "cgroup"} {
 			if link, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/%s", pid, kind)); err == nil && !slices.Contains(out["namespaces"], link) {
 				add("namespaces", link)
@@ -130,7 +144,9 @@ func (s *site) traces(t *testing.T, ten int) map[string][]string {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(mounts)) {
-		add("mounts", line)
+		if strings.Contains(line, filepath.Base(dir)) {
+			add("mounts", line)
+		}
 	}
 	groups, _ := filepath.Glob("/sys/fs/cgroup/" + api.CgroupOf(s.data) + "/*/")
 	out["cgroups"] = groups
