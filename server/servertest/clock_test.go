@@ -1,10 +1,12 @@
 package servertest_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
@@ -16,14 +18,14 @@ func TestWrongClock(t *testing.T) {
 		Name: "n3", Join: []*servertest.Node{first}, Now: func() time.Time { return time.Now().Add(-time.Minute) },
 	})
 	for _, n := range []*servertest.Node{first, second, late} {
-		status, err := n.Client.Cluster(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
+		var status *api.ClusterStatus
+		pollStore(t, "an answer of each server", func() bool {
+			var err error
+			status, err = n.Client.Cluster(t.Context())
+			noError(t, err)
+			return len(status.Members) == 3 && !slices.ContainsFunc(status.Members, func(m api.Member) bool { return m.Index == 0 })
+		})
 		for _, m := range status.Members {
-			if m.Index == 0 {
-				t.Errorf("%s did not answer", m.Name)
-			}
 			if wrong := strings.Contains(m.ClockFault, "behind those of most"); wrong != (m.Name == "n3") {
 				t.Errorf("of the clock of %s is said %q", m.Name, m.ClockFault)
 			}

@@ -2,6 +2,7 @@ package servertest_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"net/http"
@@ -38,6 +39,14 @@ func app(keys, instances string) string {
 // usage is what sleeping instances must leave none of.
 type usage struct{ goroutines, fds, files int }
 
+// unlessGone drops the error about a file that a running node has removed during a walk.
+func unlessGone(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 func measure(t *testing.T, n *servertest.Node) usage {
 	t.Helper()
 	n.HTTP.CloseIdleConnections()
@@ -50,7 +59,7 @@ func measure(t *testing.T, n *servertest.Node) usage {
 		if dir := filepath.Join(n.DataDir, ".ten"); !strings.HasPrefix(path, filepath.Join(dir, "raft")) && !strings.HasPrefix(path, filepath.Join(dir, "logs")) {
 			u.files++ // the number of log and Raft files has bounds of its own
 		}
-		return err
+		return unlessGone(err)
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -125,11 +134,12 @@ func TestCycles(t *testing.T) {
 		after = measure(t, n)
 		return after.goroutines <= before.goroutines+slack && after.fds <= before.fds+slack && after.files <= before.files
 	}
-	for deadline := time.Now().Add(20 * time.Second); !within() && time.Now().Before(deadline); {
-		runtime.Gosched()
+	clean := within()
+	for deadline := time.Now().Add(20 * time.Second); !clean && time.Now().Before(deadline); {
+		clean = within()
 	}
 	t.Logf("%d cycles in %s, %.2f ms each; before %+v, after %+v", cycles, took.Round(time.Millisecond), took.Seconds()*1000/float64(cycles), before, after)
-	if !within() {
+	if !clean {
 		t.Errorf("left behind: before %+v, after %+v", before, after)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -21,6 +22,7 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/testport"
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
@@ -70,7 +72,7 @@ func everybody(t *testing.T, nodes []*servertest.Node) []offer {
 // hand out the same bytes. A rotation of the cluster's secret changes the CA of the TLS
 // port under the running servers, and neither the key nor anything that it signed.
 func TestProviderOfThreeNodes(t *testing.T) {
-	port := freePort(t)
+	port := strconv.Itoa(testport.Reserve(t))
 	first := servertest.Start(t, servertest.Config{
 		Name: "n1", Logger: testLogger(t),
 		TOML: fmt.Sprintf("[settings]\ntls_port = %s\ntls_names = [\"ten.example.com\"]\n", port),
@@ -206,17 +208,6 @@ func overTLS(port, host, path string, ca []byte) (string, error) {
 		err = fmt.Errorf("%d %s", resp.StatusCode, b)
 	}
 	return string(b), err
-}
-
-func freePort(t *testing.T) string {
-	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
-	_, port, _ := net.SplitHostPort(ln.Addr().String())
-	return port
 }
 
 // A cluster that was given the state of another one can't read what that one sealed. It

@@ -65,13 +65,13 @@ func filesWith(t *testing.T, dir, text string) (out []string) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
-			return err
+			return unlessGone(err)
 		}
 		b, err := os.ReadFile(path)
 		if strings.Contains(string(b), text) {
 			out = append(out, path)
 		}
-		return err
+		return unlessGone(err)
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -117,10 +118,11 @@ func TestStopDuringWake(t *testing.T) {
 // TestWakeDuringStop requests an instance that is about to end: it is started again when
 // it has, and never runs twice.
 func TestWakeDuringStop(t *testing.T) {
+	var started atomic.Bool
 	n := servertest.Start(t, servertest.Config{
-		TOML: app("", ""),
+		TOML: app("stop_timeout = 100", ""),
 		Machine: machine(t, func(driver.Spec) fake.Behaviour {
-			return fake.Behaviour{Listen: "tcp", TermDelay: 300 * time.Millisecond}
+			return fake.Behaviour{Listen: "tcp", Stubborn: !started.Swap(true)} // the test ends the first one
 		}),
 	})
 	n.Want("one.app.localhost", "/", "app:one")
@@ -128,7 +130,16 @@ func TestWakeDuringStop(t *testing.T) {
 	var stop sync.WaitGroup
 	stop.Go(func() { _, _ = n.Client.Stop(ctx, ref("one"), false) }) // waits for a sleep that does not last
 	n.Wait(ref("one"), api.StateStopping)
-	if got := statuses(t, n, "one.app.localhost", "one.app.localhost", "one.app.localhost"); got[http.StatusOK] != 3 {
+	answers := make(chan map[int]int, 1)
+	go func() { answers <- statuses(t, n, "one.app.localhost", "one.app.localhost", "one.app.localhost") }()
+	pollStore(t, "three held requests", func() bool {
+		now, err := n.Client.Telemetry(t.Context())
+		return err == nil && now.Metrics["tenement_proxy_held_requests"] == 3
+	})
+	if ended := n.Machine.Crash(ref("one"), driver.Exit{Known: true}); ended != 1 {
+		t.Errorf("%d programs ran", ended)
+	}
+	if got := <-answers; got[http.StatusOK] != 3 {
 		t.Errorf("answers: %v, want 200", got)
 	}
 	cancel()
