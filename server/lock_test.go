@@ -5,24 +5,22 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/tenement-fleet/tenement/runtime/driver"
+	"github.com/tenement-fleet/tenement/runtime/fake"
 )
 
 // TestStartWhileEnding: a server that is started while the one before it still has a request
 // under way waits for that, whatever the restart script thinks.
 func TestStartWhileEnding(t *testing.T) {
-	s := startServer(t, tempDir(t))
-	conn, err := net.Dial("tcp", s.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close() //nolint:errcheck // its answer has come
-	fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: one.app.localhost\r\nConnection: close\r\nContent-Length: 4\r\n\r\nhal")
-	until(t, func() bool { return s.machine.Running(refOne) != nil })
+	s, conn := startBusy(t)
 
 	go s.end(context.Canceled)
 	until(t, func() bool {
@@ -45,6 +43,27 @@ func TestStartWhileEnding(t *testing.T) {
 	if _, body := (<-next).get("one.app.localhost", "/"); body != "app:one\n" {
 		t.Errorf("the second server answers %q", body)
 	}
+}
+
+// startBusy starts a server with a request that has reached its program. The request lacks the last
+// byte of its body.
+func startBusy(t *testing.T) (*testServer, net.Conn) {
+	t.Helper()
+	var reached atomic.Bool
+	m := fake.NewMachine(func(driver.Spec) fake.Behaviour {
+		return fake.Behaviour{Listen: "tcp", Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			reached.Store(true)
+			_, _ = io.Copy(io.Discard, r.Body)
+		})}
+	})
+	t.Cleanup(m.Close)
+	dir := tempDir(t)
+	s := startServer(t, dir, func(o *Options) { o.Drivers = testOptions(m, dir).Drivers })
+	conn := s.keep().conn
+	const length = 1 << 20 // more than the proxy reads ahead
+	fmt.Fprintf(conn, "POST / HTTP/1.1\r\nHost: one.app.localhost\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s", length, make([]byte, length-1))
+	until(t, reached.Load)
+	return s, conn
 }
 
 // until returns once something is so.

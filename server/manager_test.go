@@ -1,17 +1,18 @@
 package server
 
 import (
-	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/testport"
 	"github.com/tenement-fleet/tenement/proxy/front"
 )
 
@@ -92,31 +93,31 @@ func TestServiceManager(t *testing.T) {
 // TestPortForVisitorsIsAsked: one that is served by nobody is no sign of life, whatever the admin
 // socket says; one that turns us away is, and one that never could be reached says nothing.
 func TestPortForVisitorsIsAsked(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := &server{doors: []*door{{name: listenerHTTP, Listener: ln}}, bound: front.NewBound(front.BoundConfig{})}
-	if err := s.askPort(t.Context(), 50*time.Millisecond); err == nil {
+	until(t, func() bool { // on a busy machine the time may run out before the port is reached
+		err = s.askPort(t.Context(), 50*time.Millisecond)
+		return s.reachable
+	})
+	if err == nil {
 		t.Error("a port that nobody serves passes for alive")
 	}
-	if conn, err := ln.Accept(); err != nil || conn.Close() != nil { // of before
-		t.Fatal(err)
-	}
-	turnedAway := make(chan error)
-	go func() {
-		conn, err := ln.Accept()
-		if err == nil {
-			err = conn.Close()
+	var turningAway sync.WaitGroup
+	turningAway.Go(func() {
+		for conn, err := ln.Accept(); err == nil; conn, err = ln.Accept() {
+			_ = conn.Close()
 		}
-		turnedAway <- err
-	}()
+	})
 	if err := s.askPort(t.Context(), time.Minute); err != nil {
 		t.Errorf("turned away: %v", err)
 	}
-	if err := errors.Join(<-turnedAway, ln.Close()); err != nil {
+	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
+	turningAway.Wait()
 	if err := s.askPort(t.Context(), time.Minute); err == nil {
 		t.Error("a port that is closed passes for alive")
 	}

@@ -5,8 +5,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -31,14 +32,8 @@ func TestReplacedResigns(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", ln.LocalAddr().String())
 	t.Setenv("WATCHDOG_USEC", "60000")
 	t.Setenv("WATCHDOG_PID", fmt.Sprint(os.Getpid()))
-	s := startServer(t, tempDir(t))
-	conn, err := net.Dial("tcp", s.addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close() //nolint:errcheck // never finished
-	fmt.Fprint(conn, "POST / HTTP/1.1\r\nHost: one.app.localhost\r\nContent-Length: 4\r\n\r\nhal")
-	until(t, func() bool { return s.machine.Running(refOne) != nil })
+	senders := watchdogSenders(t, ln)
+	s, _ := startBusy(t)
 
 	t.Setenv(envDir, s.dir)
 	t.Setenv(envMode, takesOver)
@@ -49,32 +44,47 @@ func TestReplacedResigns(t *testing.T) {
 	}
 	defer call().Close() //nolint:errcheck // ends the successor
 
-	// What has been said before the upgrade was answered may still be in the socket.
-	said, oob := make([]byte, 100), make([]byte, unix.CmsgSpace(unix.SizeofUcred))
-	_ = ln.SetReadDeadline(time.Now().Add(time.Minute))
-	for settled, alive := time.Now().Add(300*time.Millisecond), 0; alive < 5; {
-		n, o, _, _, err := ln.ReadMsgUnix(said, oob)
-		if err != nil {
-			t.Fatalf("the successor is not heard: %v", err)
-		}
-		messages, err := unix.ParseSocketControlMessage(oob[:o])
-		if err != nil || len(messages) != 1 {
-			t.Fatalf("who says it: %v", err)
-		}
-		from, err := unix.ParseUnixCredentials(&messages[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		if string(said[:n]) != "WATCHDOG=1" || time.Now().Before(settled) {
-			continue
-		}
-		if alive++; int(from.Pid) != result.PID {
-			t.Fatalf("process %d says that all is well, but %d serves", from.Pid, result.PID)
-		}
-	}
+	// A last report of the old process may be under way. If it went on, the two would take turns.
+	until(t, func() bool {
+		all := senders()
+		return len(all) >= 20 && !slices.ContainsFunc(all[len(all)-20:], func(pid int) bool { return pid != result.PID })
+	})
 	select {
 	case <-s.done:
 		t.Error("the server has ended with a request under way")
 	default:
+	}
+}
+
+// watchdogSenders reads the socket until it is closed, because a full socket holds up its senders.
+// The function returns the pid of each report so far.
+func watchdogSenders(t *testing.T, ln *net.UnixConn) func() []int {
+	var mu sync.Mutex
+	var pids []int
+	var reading sync.WaitGroup
+	t.Cleanup(func() { _ = ln.Close(); reading.Wait() })
+	reading.Go(func() {
+		said, oob := make([]byte, 100), make([]byte, unix.CmsgSpace(unix.SizeofUcred))
+		for {
+			n, o, _, _, err := ln.ReadMsgUnix(said, oob)
+			if err != nil {
+				return
+			}
+			messages, err := unix.ParseSocketControlMessage(oob[:o])
+			if err != nil || len(messages) != 1 {
+				t.Errorf("find sender: %v", err)
+				return
+			}
+			if from, err := unix.ParseUnixCredentials(&messages[0]); err == nil && string(said[:n]) == "WATCHDOG=1" {
+				mu.Lock()
+				pids = append(pids, int(from.Pid))
+				mu.Unlock()
+			}
+		}
+	})
+	return func() []int {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(pids)
 	}
 }

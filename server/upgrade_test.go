@@ -104,7 +104,14 @@ func (s *testServer) keep() *kept {
 
 func (k *kept) want(t *testing.T, want string) *http.Response {
 	t.Helper()
-	fmt.Fprintf(k.conn, "GET / HTTP/1.1\r\nHost: one.app.localhost\r\n\r\n")
+	k.send()
+	return k.gets(t, want)
+}
+
+func (k *kept) send() { fmt.Fprintf(k.conn, "GET / HTTP/1.1\r\nHost: one.app.localhost\r\n\r\n") }
+
+func (k *kept) gets(t *testing.T, want string) *http.Response {
+	t.Helper()
 	resp, err := http.ReadResponse(k.in, nil)
 	if err != nil {
 		t.Fatalf("request on a kept connection: %v", err)
@@ -181,16 +188,14 @@ func TestUpgrade(t *testing.T) {
 // takes its time.
 func TestTwoUpgrades(t *testing.T) {
 	s := startServer(t, tempDir(t))
+	held := s.keep()
+	held.want(t, "app:one\n")
 	t.Setenv(envMode, hangsAfterGo)
 	call := notified(t)
 	var first sync.WaitGroup
 	first.Go(func() { _, _ = s.client.Upgrade(context.Background(), api.UpgradeRequest{}) })
 	call()
-	held := make(chan string, 1)
-	go func() {
-		_, body := s.get("one.app.localhost", "/")
-		held <- body
-	}()
+	held.send()
 	// The API is held too: a second upgrade waits, as everything does.
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
@@ -201,9 +206,7 @@ func TestTwoUpgrades(t *testing.T) {
 		t.Errorf("interrupt during the hand-over: %v", err)
 	}
 	first.Wait()
-	if body := <-held; body != "app:one\n" {
-		t.Errorf("the held request got %q", body)
-	}
+	held.gets(t, "app:one\n")
 	if running := s.machine.Running(api.Ref{}); len(running) > 0 {
 		t.Errorf("interrupted, but these run: %v", running)
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/fake"
 	"github.com/tenement-fleet/tenement/server/servertest"
@@ -36,6 +37,7 @@ func TestThreeNodes(t *testing.T) {
 			t.Errorf("read own write: %v", err)
 		}
 	}
+	catchUp(t, nodes...)
 	for i := range 6 {
 		in := nodes[(i+1)%3].Wait(api.Ref{Service: "app", ID: fmt.Sprint("i", i)}, api.StateRunning)
 		used[in.Node] = true
@@ -109,6 +111,15 @@ func TestSleeperTakesItsDataAlong(t *testing.T) {
 	}
 	if left, _ := filepath.Glob(filepath.Join(first.DataDir, "app", "*.*")); len(left) > 0 {
 		t.Errorf("left: %v", left)
+	}
+}
+
+// catchUp returns once the nodes have every write that any node has answered.
+func catchUp(t *testing.T, nodes ...*servertest.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		_, err := n.Client.Services(client.Consistent(t.Context()))
+		noError(t, err)
 	}
 }
 

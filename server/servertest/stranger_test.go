@@ -50,6 +50,7 @@ func pretend(t *testing.T, id string, cluster []*servertest.Node) *peering.Clien
 // TestRemovedNodeIsRefused: the secret alone, which a removed node still has, opens nothing.
 func TestRemovedNodeIsRefused(t *testing.T) {
 	nodes := servertest.Cluster(t, 3, servertest.Config{})
+	catchUp(t, nodes...)
 	checkActors(t, nodes)
 	gone := nodes[2]
 	gone.Interrupt()
