@@ -50,6 +50,7 @@ func unlessGone(err error) error {
 func measure(t *testing.T, n *servertest.Node) usage {
 	t.Helper()
 	n.HTTP.CloseIdleConnections()
+	n.Client.Close() // its idle connections, whose number is chance
 	fds, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
 		t.Skipf("skipped: needs /proc: %v", err)
