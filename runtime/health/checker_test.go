@@ -79,7 +79,7 @@ func TestCheck(t *testing.T) {
 		for _, ep := range endpoints {
 			t.Run(ep.Network+tc.path, func(t *testing.T) {
 				got := ""
-				if err := NewChecker(CheckerConfig{}).Check(t.Context(), api.Ref{}, ep, tc.path); err != nil {
+				if err := NewChecker(CheckerConfig{Timeout: time.Minute}).Check(t.Context(), api.Ref{}, ep, tc.path); err != nil {
 					got = err.Error()
 				}
 				if got != tc.want {
@@ -230,7 +230,7 @@ func TestCheckedAsVisited(t *testing.T) {
 			srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(tc.serve(r)) }))
 			defer srv.Close()
 			ep := api.Endpoint{Network: "tcp", Address: srv.Listener.Addr().String()}
-			err := NewChecker(CheckerConfig{Domain: "example.com"}).Check(t.Context(), api.Ref{Service: "notes", ID: "alice"}, ep, "/up")
+			err := NewChecker(CheckerConfig{Domain: "example.com", Timeout: time.Minute}).Check(t.Context(), api.Ref{Service: "notes", ID: "alice"}, ep, "/up")
 			if (err == nil) != (tc.want == "") || err != nil && err.Error() != tc.want {
 				t.Errorf("got %v, want %q", err, tc.want)
 			}

@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/testport"
 )
 
 // sharing makes every socket one that may share its address.
@@ -92,7 +94,7 @@ func TestStrangerListensFirst(t *testing.T) {
 }
 
 func strangerFirst(t *testing.T, r *Readiness, other string) {
-	stranger := listenShared(t, "127.0.0.1:0")
+	stranger := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
 	_, port, _ := net.SplitHostPort(stranger.Addr().String())
 	j := newJudgement()
 	got := make(chan api.Endpoint, 1)
@@ -135,7 +137,7 @@ func TestStrangerLeaves(t *testing.T) {
 	for name, how := range map[string]method{"diag": methodDiag, "proc": methodProc} {
 		t.Run(name, func(t *testing.T) {
 			r := with(t, how)
-			stranger := listenShared(t, "127.0.0.1:0")
+			stranger := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
 			j := newJudgement()
 			got := make(chan error, 1)
 			go func() {
@@ -160,7 +162,7 @@ func TestStrangerLeaves(t *testing.T) {
 // A wait that ends in vain says why.
 func TestStrangerInTheWay(t *testing.T) {
 	r := with(t, methodDiag)
-	stranger := listenShared(t, "127.0.0.1:0")
+	stranger := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
 	j := newJudgement()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
@@ -180,7 +182,7 @@ var errTooLate = errors.New("too late")
 // While somebody is judged, which may take long, others are noticed.
 func TestJudgingHoldsNobodyUp(t *testing.T) {
 	r := with(t, methodDiag)
-	l := listenShared(t, "127.0.0.1:0")
+	l := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
 	asked, judged := make(chan struct{}), make(chan struct{})
 	done := make(chan error, 1)
 	go func() {

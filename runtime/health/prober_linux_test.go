@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/testport"
 )
 
 var methods = map[string]method{"diag": methodDiag, "proc": methodProc, "connect": methodConnect}
@@ -44,12 +45,12 @@ func TestTCPAddresses(t *testing.T) {
 				if how == methodConnect && tc.bind == "127.0.0.2" {
 					t.Skip("connection attempts go to the loopback address alone")
 				}
-				l, err := net.Listen(tc.network, net.JoinHostPort(tc.bind, "0"))
+				port := testport.Reserve(t) // port 0 may yield one that another test has on 127.0.0.1
+				l, err := net.Listen(tc.network, net.JoinHostPort(tc.bind, fmt.Sprint(port)))
 				if err != nil {
 					t.Skip(err)
 				}
 				defer func() { _ = l.Close() }()
-				port := l.Addr().(*net.TCPAddr).Port
 				ep, err := with(t, how).Wait(t.Context(), port, "", nil)
 				if err != nil {
 					t.Fatal(err)
@@ -203,14 +204,12 @@ func bindTCP(tb testing.TB) (fd, port int) {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = unix.Close(fd) })
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+	port = testport.Reserve(tb)
+	if err := errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
+		unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port})); err != nil {
 		tb.Fatal(err)
 	}
-	sa, err := unix.Getsockname(fd)
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return fd, sa.(*unix.SockaddrInet4).Port
+	return fd, port
 }
 
 // Many wait at once; whatever the order in which their ports and sockets open, each
