@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // TestBehindCaddy has the real Caddy serve HTTPS in front, with the file that `ten caddy`
@@ -28,10 +28,10 @@ func TestBehindCaddy(t *testing.T) {
 	}
 	s := startTen(t, "[settings]\ntrusted_proxies = [\"127.0.0.1\"]\n"+appConfig(`isolation = "process"`, ""))
 	s.run("spawn", "app:one")
-	port := testport.Reserve(t)
+	port := nettest.ReservePort(t)
 	// The ports are to be free ones, and this machine is to trust no more than before.
 	file := strings.Replace(s.run("caddy", "--domain", "localhost", "--port", fmt.Sprint(s.port)), "admin off",
-		fmt.Sprintf("admin off\n\tskip_install_trust\n\thttp_port %d\n\thttps_port %d", testport.Reserve(t), port), 1)
+		fmt.Sprintf("admin off\n\tskip_install_trust\n\thttp_port %d\n\thttps_port %d", nettest.ReservePort(t), port), 1)
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "Caddyfile"), []byte(file), 0o600); err != nil {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // binaries built once for all tests, and how long any single wait may take.
@@ -101,7 +101,7 @@ func newTen(t *testing.T, toml string) *ten {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &ten{t: t, dataDir: filepath.Join(dir, "d"), config: filepath.Join(dir, "tenement.toml"), port: testport.Reserve(t)}
+	s := &ten{t: t, dataDir: filepath.Join(dir, "d"), config: filepath.Join(dir, "tenement.toml"), port: nettest.ReservePort(t)}
 	if err := os.WriteFile(s.config, []byte(toml), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // TestLocalModule: one terraform apply starts three servers and puts a service on them,
@@ -90,7 +90,7 @@ func newLocalModule(t *testing.T) *localModule {
 		os.RemoveAll(dir)
 	})
 	m.ten("provider", "install")
-	network, port := fmt.Sprintf("127.%d.%d", 1+rand.IntN(250), rand.IntN(250)), testport.Reserve(t) //nolint:gosec // no secret
+	network, port := fmt.Sprintf("127.%d.%d", 1+rand.IntN(250), rand.IntN(250)), nettest.ReservePort(t) //nolint:gosec // no secret
 	m.third = fmt.Sprintf("%s.3:%d", network, port)
 	m.write("cluster.tf", fmt.Sprintf(`
 module "local" {
@@ -116,7 +116,7 @@ module "web" {
 output "all" {
   value = module.local
 }
-`, source, tenBinary, m.data, network, port, testport.Reserve(t), testport.Reserve(t), testport.Reserve(t), appBinary))
+`, source, tenBinary, m.data, network, port, nettest.ReservePort(t), nettest.ReservePort(t), nettest.ReservePort(t), appBinary))
 	return m
 }
 

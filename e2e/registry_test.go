@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // initBar is how long terraform init may take from a server on this machine. It is what
@@ -53,7 +53,7 @@ func needTerraform(t *testing.T) {
 
 // secured gives the server a TLS port.
 func (s *ten) secured() *ten {
-	s.tlsPort = testport.Reserve(s.t)
+	s.tlsPort = nettest.ReservePort(s.t)
 	s.flags = append(s.flags, "--tls-port", strconv.Itoa(s.tlsPort))
 	return s
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // TestBadConfig: every mistake is named with file, line and key, and nothing starts.
@@ -86,7 +86,7 @@ func TestMissing(t *testing.T) {
 func TestSecondServe(t *testing.T) {
 	t.Parallel()
 	s := startTen(t, appConfig("", ""))
-	other := &ten{t: t, dataDir: s.dataDir, config: s.config, port: testport.Reserve(t)}
+	other := &ten{t: t, dataDir: s.dataDir, config: s.config, port: nettest.ReservePort(t)}
 	out, err := other.command().CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "another server") {
 		t.Errorf("a second serve: %v\n%s", err, out)
@@ -205,7 +205,7 @@ func TestOrdinaryUser(t *testing.T) {
 func TestDoctor(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	cmd := exec.Command(tenBinary, "--data-dir", dir, "doctor", "--port", fmt.Sprint(testport.Reserve(t))) // other tests may have the usual one
+	cmd := exec.Command(tenBinary, "--data-dir", dir, "doctor", "--port", fmt.Sprint(nettest.ReservePort(t))) // other tests may have the usual one
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("ten doctor: %v\n%s", err, out)

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // laptop is a server in somebody's home directory. Its tenement.toml and the program ./app are in
@@ -295,7 +295,7 @@ func TestShellUnreadableEnv(t *testing.T) {
 // TestShellReasons: spawn, ps, health and the log give the same reason for a failed start.
 func TestShellReasons(t *testing.T) {
 	t.Parallel()
-	port := testport.Reserve(t)
+	port := nettest.ReservePort(t)
 	cases := map[string]struct{ keys, script, want string }{
 		"port":       {"startup_timeout = 3", fmt.Sprintf("PORT=%d exec ./app", port), fmt.Sprintf("($PORT); it listens on :%d", port)},
 		"background": {"", "APP_START_DELAY=1m ./app &", "it went to the background: "},
@@ -331,7 +331,7 @@ func TestShellReasons(t *testing.T) {
 
 func TestShellFixedPort(t *testing.T) {
 	t.Parallel()
-	port := testport.Reserve(t)
+	port := nettest.ReservePort(t)
 	taken, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
 	if err != nil {
 		t.Fatal(err)

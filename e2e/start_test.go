@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // TestVariables: TENEMENT_* variables configure server and client alike, and a bad one is
@@ -87,7 +87,7 @@ func TestPortInUse(t *testing.T) {
 func TestHTTPBind(t *testing.T) {
 	t.Parallel()
 	s := newTen(t, "[settings]\nhttp_bind = \"127.0.0.1\"\n")
-	peers := testport.Reserve(t)
+	peers := nettest.ReservePort(t)
 	s.host, s.flags = "127.0.0.1", []string{"--peer-port", strconv.Itoa(peers), "--gossip-port", "0"}
 	s.start()
 	for port, open := range map[int]bool{s.port: false, peers: true} {
@@ -104,7 +104,7 @@ func TestHTTPBind(t *testing.T) {
 // TestWrongPort: of a program that listens elsewhere than on $PORT the reason says where.
 func TestWrongPort(t *testing.T) {
 	t.Parallel()
-	port := strconv.Itoa(testport.Reserve(t))
+	port := strconv.Itoa(nettest.ReservePort(t))
 	s := startTen(t, appConfig("startup_timeout = 3", "PORT = "+strconv.Quote(port)))
 	out, text, code := s.exec("spawn", "app:one")
 	if want := "($PORT); it listens on :" + port; code != 4 || !strings.Contains(text, want) {

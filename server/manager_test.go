@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/proxy/front"
 )
 
@@ -93,7 +93,7 @@ func TestServiceManager(t *testing.T) {
 // TestPortForVisitorsIsAsked: one that is served by nobody is no sign of life, whatever the admin
 // socket says; one that turns us away is, and one that never could be reached says nothing.
 func TestPortForVisitorsIsAsked(t *testing.T) {
-	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
+	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

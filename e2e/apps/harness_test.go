@@ -22,7 +22,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 const (
@@ -46,7 +46,7 @@ func TestApps(t *testing.T) {
 				t.Skipf("%q fails: e2e/apps/install.sh installs what it needs", a.quickIf)
 			}
 			t.Parallel()
-			s := site{t: t, bin: bin, dir: filepath.Join(openDir(t), "site"), appPort: strconv.Itoa(testport.Reserve(t))}
+			s := site{t: t, bin: bin, dir: filepath.Join(openDir(t), "site"), appPort: strconv.Itoa(nettest.ReservePort(t))}
 			s.must(os.Mkdir(s.dir, 0o755))
 			s.sh(a.make)
 			t.Log(s.sh("ten init\n" + a.edit + "\ncat tenement.toml"))
@@ -114,7 +114,7 @@ func (s site) serve(t *testing.T, user *syscall.Credential) *site {
 	if user != nil {
 		s.sh(fmt.Sprintf(`chown -hR %d:%d . "$TENEMENT_DATA_DIR"`, user.Uid, user.Gid))
 	}
-	port := strconv.Itoa(testport.Reserve(t))
+	port := strconv.Itoa(nettest.ReservePort(t))
 	cmd := exec.CommandContext(t.Context(), filepath.Join(s.bin, "ten"), "serve",
 		"--bind", bind, "--port", port, "--peer-port", "0", "--gossip-port", "0", "--data-dir", s.dataDir)
 	cmd.Dir, cmd.Env, cmd.SysProcAttr = s.dir, []string{"PATH=/usr/bin:/bin"}, &syscall.SysProcAttr{Credential: user}

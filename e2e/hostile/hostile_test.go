@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // tenBinary is built for the tests, or on the PATH of make test-vm.
@@ -135,7 +135,7 @@ func newSite(t *testing.T) *site {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s := &site{filepath.Join(dir, "program"), filepath.Join(dir, "data"), testport.Reserve(t), filepath.Join(dir, "tenement.toml")}
+	s := &site{filepath.Join(dir, "program"), filepath.Join(dir, "data"), nettest.ReservePort(t), filepath.Join(dir, "tenement.toml")}
 	b, err := os.ReadFile("/proc/self/exe")
 	if err == nil {
 		err = os.WriteFile(s.program, b, 0o755) //nolint:gosec // to be executed by other users

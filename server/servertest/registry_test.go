@@ -22,7 +22,7 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
@@ -72,7 +72,7 @@ func everybody(t *testing.T, nodes []*servertest.Node) []offer {
 // hand out the same bytes. A rotation of the cluster's secret changes the CA of the TLS
 // port under the running servers, and neither the key nor anything that it signed.
 func TestProviderOfThreeNodes(t *testing.T) {
-	port := strconv.Itoa(testport.Reserve(t))
+	port := strconv.Itoa(nettest.ReservePort(t))
 	first := servertest.Start(t, servertest.Config{
 		Name: "n1", Logger: testLogger(t),
 		TOML: fmt.Sprintf("[settings]\ntls_port = %s\ntls_names = [\"ten.example.com\"]\n", port),

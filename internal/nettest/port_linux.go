@@ -1,7 +1,4 @@
-//go:build linux
-
-// Package testport reserves TCP ports for the servers that tests start.
-package testport
+package nettest
 
 import (
 	"errors"
@@ -9,12 +6,12 @@ import (
 	"testing"
 )
 
-// Reserve returns a port that stays free until the test ends, also while its server restarts.
+// ReservePort returns a port that stays free until the test ends, also while its server restarts.
 //
 // A socket holds the port without listening. The kernel then gives the port neither to a listener
 // on port 0 nor to an outgoing connection. A server that names the port gets it by SO_REUSEADDR,
 // which Go and most other runtimes set.
-func Reserve(t testing.TB) int {
+func ReservePort(t testing.TB) int {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
