@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/drivertest"
 	"github.com/tenement-fleet/tenement/runtime/fake"
@@ -70,7 +70,7 @@ func start(t *testing.T, d driver.Driver, env ...string) driver.Process {
 }
 
 func TestListen(t *testing.T) {
-	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
+	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)))
 	if err != nil {
 		t.Fatal(err)
 	}

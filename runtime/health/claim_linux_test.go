@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 // sharing makes every socket one that may share its address.
@@ -94,7 +94,7 @@ func TestStrangerListensFirst(t *testing.T) {
 }
 
 func strangerFirst(t *testing.T, r *Readiness, other string) {
-	stranger := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
+	stranger := listenShared(t, fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)))
 	_, port, _ := net.SplitHostPort(stranger.Addr().String())
 	j := newJudgement()
 	got := make(chan api.Endpoint, 1)
@@ -137,7 +137,7 @@ func TestStrangerLeaves(t *testing.T) {
 	for name, how := range map[string]method{"diag": methodDiag, "proc": methodProc} {
 		t.Run(name, func(t *testing.T) {
 			r := with(t, how)
-			stranger := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
+			stranger := listenShared(t, fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)))
 			j := newJudgement()
 			got := make(chan error, 1)
 			go func() {
@@ -162,7 +162,7 @@ func TestStrangerLeaves(t *testing.T) {
 // A wait that ends in vain says why.
 func TestStrangerInTheWay(t *testing.T) {
 	r := with(t, methodDiag)
-	stranger := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
+	stranger := listenShared(t, fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)))
 	j := newJudgement()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
@@ -182,7 +182,7 @@ var errTooLate = errors.New("too late")
 // While somebody is judged, which may take long, others are noticed.
 func TestJudgingHoldsNobodyUp(t *testing.T) {
 	r := with(t, methodDiag)
-	l := listenShared(t, fmt.Sprint("127.0.0.1:", testport.Reserve(t)))
+	l := listenShared(t, fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)))
 	asked, judged := make(chan struct{}), make(chan struct{})
 	done := make(chan error, 1)
 	go func() {

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/testport"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 var methods = map[string]method{"diag": methodDiag, "proc": methodProc, "connect": methodConnect}
@@ -45,7 +45,7 @@ func TestTCPAddresses(t *testing.T) {
 				if how == methodConnect && tc.bind == "127.0.0.2" {
 					t.Skip("connection attempts go to the loopback address alone")
 				}
-				port := testport.Reserve(t) // port 0 may yield one that another test has on 127.0.0.1
+				port := nettest.ReservePort(t) // port 0 may yield one that another test has on 127.0.0.1
 				l, err := net.Listen(tc.network, net.JoinHostPort(tc.bind, fmt.Sprint(port)))
 				if err != nil {
 					t.Skip(err)
@@ -204,7 +204,7 @@ func bindTCP(tb testing.TB) (fd, port int) {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = unix.Close(fd) })
-	port = testport.Reserve(tb)
+	port = nettest.ReservePort(tb)
 	if err := errors.Join(unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1),
 		unix.Bind(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: port})); err != nil {
 		tb.Fatal(err)
