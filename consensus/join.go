@@ -67,8 +67,11 @@ func (n *Node) askToJoin(ctx context.Context) error {
 	logged := ""
 	for {
 		err := n.cfg.Join.Ask(ctx, n.self())
-		if err == nil || errors.Is(err, ErrRefused) || ctx.Err() != nil {
+		if err == nil || errors.Is(err, ErrRefused) {
 			return err
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: %w", ctx.Err(), err)
 		}
 		if err.Error() != logged {
 			logged = err.Error()
