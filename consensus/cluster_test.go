@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -332,7 +333,7 @@ func (c *testCluster) await(what string, done func() bool) {
 	}
 }
 
-// awaitVoters waits until as many members as n should have give their votes.
+// awaitVoters waits until as many members as n should have give their votes, and all know it.
 func (c *testCluster) awaitVoters(n int) {
 	c.t.Helper()
 	want := min(n, 5)
@@ -347,7 +348,10 @@ func (c *testCluster) awaitVoters(n int) {
 				voters++
 			}
 		}
-		return voters == want && len(members) == n
+		// A member that has not heard of a promotion refuses to vote for the promoted one.
+		servers := c.leader().servers()
+		behind := slices.ContainsFunc(c.members, func(m *member) bool { return m.up && !slices.Equal(m.servers(), servers) })
+		return voters == want && len(members) == n && !behind
 	})
 }
 
