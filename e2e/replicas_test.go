@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -70,4 +71,32 @@ func outliveServer(t *testing.T, way string) {
 	prints(ref, "storage", "adopt")
 	other.run("storage", "adopt", ref, "--yes")
 	until(t, patience, func() error { return reads(other, "never sent") })
+}
+
+// TestStopWarnsOfAnOverdueReplica: the only other server has an old replica, and can store no newer one.
+func TestStopWarnsOfAnOverdueReplica(t *testing.T) {
+	t.Parallel()
+	f := startFleet(t, 2, appConfig("isolation = 'process'\nstorage_replicas = 1", ""))
+	f.nodes[0].put("/api/instances/app:a", api.Instance{Desired: api.DesiredRunning})
+	owners, _ := f.owners(f.nodes[0], "app:a")
+	owner := owners["app:a"]
+	warns := func(note string) bool {
+		owner.want("a.app.localhost", "/note?text="+note, note)
+		_, said, _ := owner.exec("stop", "app:a")
+		return strings.Contains(said, "no replica has the last writes of app:a")
+	}
+	if warns("sent") {
+		t.Error("it warns although the holder works")
+	}
+	until(t, patience, func() error {
+		if out, problem, _ := owner.exec("storage", "ls"); !strings.Contains(out, "1, current") {
+			return errors.New(out + problem)
+		}
+		return nil
+	})
+	store := filepath.Join(f.nodes[1-slices.Index(f.nodes, owner)].dataDir, ".ten", "replicas")
+	until(t, patience, func() error { return errors.Join(os.RemoveAll(store), os.WriteFile(store, nil, 0o600)) })
+	if !warns("unsent") {
+		t.Error("it does not warn")
+	}
 }

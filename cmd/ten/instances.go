@@ -62,9 +62,15 @@ start' starts it. --purge removes the instances.
 			if now && !purge {
 				return refused(cmd, errors.New("--now goes with --purge"))
 			}
+			var stopped []api.Ref
+			defer func() { a.warnOverdue(cmd.Context(), stopped) }()
 			return a.each(cmd, args, "stopping %s", func(ctx context.Context, c *client.Client, ref api.Ref) (*api.Instance, error) {
 				if !purge {
-					return c.Stop(ctx, ref, hold)
+					in, err := c.Stop(ctx, ref, hold)
+					if err == nil {
+						stopped = append(stopped, ref)
+					}
+					return in, err
 				}
 				var err error
 				routes, err = removeServing(ctx, c, ref, now, func(ctx context.Context) error { return c.Purge(ctx, ref) })

@@ -23,6 +23,22 @@ func replicasOf(ctx context.Context, c *client.Client) map[api.Ref]*api.Replica 
 	return all
 }
 
+// warnOverdue names the instances whose last writes have not left their server.
+func (a *app) warnOverdue(ctx context.Context, refs []api.Ref) {
+	if len(refs) == 0 {
+		return
+	}
+	_ = a.call(ctx, "reading replicas", waitTime, func(ctx context.Context, c *client.Client) error { // without an answer there is less to tell
+		all := replicasOf(ctx, c)
+		for _, ref := range refs {
+			if r := all[ref]; r != nil && r.Overdue {
+				a.tell("warning", "no replica has the last writes of "+ref.String()+" yet: 'ten health' says why")
+			}
+		}
+		return nil
+	})
+}
+
 // addFailovers makes a recent failover the reason of the instances that have no other.
 func (a *app) addFailovers(list []*api.Instance, replicas map[api.Ref]*api.Replica) {
 	for _, in := range list {

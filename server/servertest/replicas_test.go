@@ -56,3 +56,29 @@ func TestReplicaOutlivesARemovedNode(t *testing.T) {
 		t.Errorf("got %v, %v; want a failover", all, err)
 	}
 }
+
+// TestInterruptSendsTheLastWrites: Ctrl-C comes minutes before the next replica is due.
+func TestInterruptSendsTheLastWrites(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3)
+	ctx, admin, a, owner := t.Context(), c[0].Client, ref("a"), c[2]
+	ok := func(_ any, err error) { t.Helper(); noError(t, err) }
+	ok(admin.PutService(ctx, &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, StorageReplicas: 1}, nil))
+	c.cordonAllBut(t, owner)
+	ok(admin.PutInstance(ctx, &api.Instance{Service: "app", ID: "a"}, nil))
+	in := c.write(t, a)
+	c.cordonAllBut(t, c[0])
+	pollStore(t, "the first replica", func() bool {
+		all, err := admin.Replicas(ctx)
+		return err == nil && len(all) == 1 && len(all[0].Nodes) == 1
+	})
+	noError(t, os.WriteFile(c.diary(in), []byte("the last write"), 0o600))
+
+	owner.Interrupt()
+	pollStore(t, "the removal", func() bool {
+		err := admin.RemoveNode(ctx, owner.ID, true)
+		return err == nil || api.CodeOf(err) == api.CodeNotFound
+	})
+	ok(admin.WaitInstance(ctx, a, func(i *api.Instance) (bool, error) { return i.DataAt() == c[0].ID, nil }))
+	c.read(t, a, "the last write")
+}
