@@ -81,7 +81,7 @@ func (w *watched) await(ctx context.Context, done <-chan error) (ended bool, _ e
 	}
 	w.abandoned.Add(1)
 	go func() {
-		<-done
+		<-done //nolint:errcheck // the caller has had errSilent
 		w.abandoned.Add(-1)
 	}()
 	return false, errSilent
