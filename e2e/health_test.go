@@ -23,14 +23,7 @@ func TestHealth(t *testing.T) {
 	for ref, s := range owner {
 		on[s] = ref
 	}
-	until(t, patience, func() error { // three votes
-		for _, m := range one.cluster().Members {
-			if m.Role != api.MemberLeader && m.Role != api.MemberVoter {
-				return fmt.Errorf("%s is a %s", m.Name, m.Role)
-			}
-		}
-		return nil
-	})
+	f.waitVoters(3)
 	if _, said, code := one.exec("health"); code != 0 || !strings.Contains(said, "all is well on 3 nodes") {
 		t.Errorf("all runs: exit %d, %s", code, said)
 	}

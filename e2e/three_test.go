@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -190,21 +191,18 @@ func TestBootstrapExpect(t *testing.T) {
 	f.killLeader("app:a", "app:b", "app:c")
 }
 
-// waitVoters waits until so many nodes have a vote.
+// waitVoters waits until every node knows of so many votes. The leader counts a vote before the others hear of it.
 func (f *fleet) waitVoters(n int) {
 	f.t.Helper()
-	until(f.t, patience, func() error {
-		voters := 0
-		for _, m := range f.nodes[0].cluster().Members {
-			if m.Role == api.MemberVoter || m.Role == api.MemberLeader {
-				voters++
+	for _, s := range f.nodes {
+		until(f.t, patience, func() error {
+			voters := slices.DeleteFunc(s.cluster().Members, func(m api.Member) bool { return !m.Role.Votes() })
+			if len(voters) != n {
+				return fmt.Errorf("%s knows of %d voters, want %d", s.host, len(voters), n)
 			}
-		}
-		if voters != n {
-			return fmt.Errorf("%d voters, want %d", voters, n)
-		}
-		return nil
-	})
+			return nil
+		})
+	}
 }
 
 // killLeader: the leader's machine dies; the others take writes and serve everything.
