@@ -238,8 +238,8 @@ func TestTrim(t *testing.T) {
 	d.must(describe("n2", func(n *api.Node) { n.StateVersion = 4 }))
 	var all []Command
 	for _, l := range leaves(reflect.TypeFor[Command](), "", nil) {
-		if strings.Contains(l.path, "deploy.") {
-			continue // an older node knows nothing of that command
+		if strings.Contains(l.path, "deploy.") || strings.HasPrefix(l.path, ".restore_data.") {
+			continue // an older node knows nothing of these commands
 		}
 		if strings.HasSuffix(l.path, ".create_key") || strings.HasSuffix(l.path, ".retire") {
 			var c Command
