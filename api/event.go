@@ -22,6 +22,8 @@ const (
 	EventTokenDeleted    EventType = "token.deleted"
 	// EventInstanceFailover says that an instance goes on from a replica.
 	EventInstanceFailover EventType = "instance.failover"
+	// EventCertificateEnding says that a certificate has 30 days left, or 7, and nothing renews it.
+	EventCertificateEnding EventType = "certificate.ending"
 	// EventResync is no change of an object. It says that the server no longer has all changes
 	// since the requested index. Read the objects again: the next events are the changes after this
 	// event's Index.
@@ -44,6 +46,8 @@ type Event struct {
 
 	// Failover comes with the Instance of an "instance.failover".
 	Failover *Failover `json:"failover,omitempty"`
+	// Certificate comes with a "certificate.ending", whose Key is its first name.
+	Certificate *TLSCertificate `json:"certificate,omitempty"`
 }
 
 // Stream is one of a program's two output streams.

@@ -25,23 +25,6 @@ type Telemetry struct {
 	Metrics map[string]float64 `json:"metrics"`
 }
 
-// TLSStatus answers GET /api/tls/status.
-type TLSStatus struct {
-	Enabled      bool             `json:"enabled"`
-	Domain       string           `json:"domain,omitempty"`
-	Certificates []TLSCertificate `json:"certificates,omitempty"`
-	// HTTPPort and HTTPSPort are the settings port and tls_port.
-	HTTPPort  int `json:"http_port,omitempty"`
-	HTTPSPort int `json:"https_port,omitempty"`
-}
-
-// TLSCertificate is one certificate that the node serves.
-type TLSCertificate struct {
-	Names    []string  `json:"names"`
-	Issuer   string    `json:"issuer"`
-	NotAfter time.Time `json:"not_after"`
-}
-
 // ServerHealth answers GET /health.
 type ServerHealth struct {
 	Status string `json:"status"` // "ok"

@@ -98,6 +98,16 @@ func (n *Node) PutSealed(ctx context.Context, s state.PutSealed) error {
 	return errorOf(n.submit(ctx, &state.Command{PutSealed: &s}))
 }
 
+// DeleteSealed removes such a value, if it is at that revision.
+func (n *Node) DeleteSealed(ctx context.Context, name string, ifMatch uint64) error {
+	return errorOf(n.submit(ctx, &state.Command{DeleteSealed: &state.DeleteSealed{Name: name, IfMatch: ifMatch}}))
+}
+
+// CertificateEnding tells those who follow the events that a certificate is near its end.
+func (n *Node) CertificateEnding(ctx context.Context, c api.TLSCertificate) error {
+	return errorOf(n.submit(ctx, &state.Command{CertificateEnding: &state.CertificateEnding{Certificate: c}}))
+}
+
 // Only the leader can do what follows.
 
 // Place puts instances on nodes, those whose generation still fits.

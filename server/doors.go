@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -15,6 +14,7 @@ import (
 	"github.com/tenement-fleet/tenement/internal/listeners"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/server/auth"
+	"github.com/tenement-fleet/tenement/server/certificates"
 )
 
 // The names of the doors. A successor inherits all but the last.
@@ -143,7 +143,7 @@ func (s *server) openDoors(before *predecessor) {
 		case listenerPassed:
 			d.http = front.New(front.Config{Handler: restoreClient(s.door(listenerHTTP).relay), Bound: s.bound, Logger: s.opts.Logger})
 		case listenerTLS:
-			d.http = front.New(front.Config{Handler: d.relay, TLS: s.webTLS(), Bound: s.bound, Logger: s.opts.Logger})
+			d.http = front.New(front.Config{Handler: d.relay, TLS: certificates.TLSConfig(s.web.Load), Bound: s.bound, Logger: s.opts.Logger})
 		default:
 			d.http = front.New(front.Config{Handler: d.relay, Bound: s.bound, Logger: s.opts.Logger})
 		}
@@ -178,12 +178,4 @@ func (s *server) drain(ctx context.Context, these func(*door) bool) error {
 	}
 	wg.Wait()
 	return errors.Join(errs...)
-}
-
-// webTLS configures the TLS port with the certificates of the current node.
-func (s *server) webTLS() *tls.Config {
-	return &tls.Config{
-		MinVersion:     tls.VersionTLS12,
-		GetCertificate: func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) { return s.web.Load().For(hello) },
-	}
 }

@@ -16,10 +16,10 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/runtime/driver"
+	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/machine"
 	"github.com/tenement-fleet/tenement/server/node"
@@ -157,7 +157,7 @@ type server struct {
 	before  *predecessor   // nil without a predecessor
 	resign  func()         // ends the reports to the service manager
 	serving sync.WaitGroup // the doors' accept loops, and the reports to the service manager
-	web     atomic.Pointer[secret.WebCertificates]
+	web     atomic.Pointer[certificates.Keeper]
 
 	reachable bool // reportAlive has reached the port for visitors before
 

@@ -20,10 +20,9 @@ import (
 const (
 	envFileUsage = "`file` with lines NAME=VALUE that become secret variables; - is standard input"
 	maxEnvInput  = 512 << 10
-	namePattern  = `[A-Za-z_][\w.-]*`
 )
 
-var validVariable = regexp.MustCompile(`^` + namePattern + `$`)
+var validVariable = regexp.MustCompile(`^` + typed.NamePattern + `$`)
 
 // readVariables returns the variables of 'ten env set', and the names of the secret ones.
 func (a *app) readVariables(ctx context.Context, words []string, file string) (env map[string]string, secret []string, err error) {
@@ -110,37 +109,13 @@ func (a *app) readEnvFile(ctx context.Context, name string) (map[string]string, 
 	if err != nil {
 		return nil, fmt.Errorf("read --env-file: %w", err)
 	}
-	env, err := parseEnvFile(typed.Decode(b))
+	env, err := typed.Env(typed.Decode(b))
+	if err != nil {
+		return nil, fmt.Errorf("read --env-file: %w", err)
+	}
 	if _, ok := env["PORT"]; ok { // a laptop's .env usually has it, and no instance would start with it
 		delete(env, "PORT")
 		a.tell("note", "PORT of --env-file is left out: each instance gets its port from its server")
 	}
 	return env, err
-}
-
-var (
-	envBlank = regexp.MustCompile(`^[ \t]*(?:#.*)?\n`)
-	// envAssignment has the name and the value: in double quotes, in single quotes, or bare.
-	envAssignment = regexp.MustCompile(`^[ \t]*(?:export[ \t]+)?(` + namePattern + `)[ \t]*=` +
-		`(?:[ \t]*(?:"((?:[^"\\]|\\.)*)"|'([^']*)'|([^"'\s].*?)))??(?:[ \t]+#.*)?[ \t]*\n`)
-	envEscapes = strings.NewReplacer(`\n`, "\n", `\"`, `"`, `\\`, `\`)
-)
-
-// parseEnvFile reads the usual form of .env files. A value in quotes may span lines. Nothing is
-// expanded: a password may hold a $.
-func parseEnvFile(text string) (map[string]string, error) {
-	env := map[string]string{}
-	text = strings.ReplaceAll(text, "\r\n", "\n") + "\n"
-	for line := 1; text != ""; {
-		taken := envBlank.FindString(text)
-		if taken == "" {
-			m := envAssignment.FindStringSubmatch(text)
-			if m == nil {
-				return nil, fmt.Errorf("read --env-file: line %d is not NAME=VALUE with balanced quotes", line)
-			}
-			taken, env[m[1]] = m[0], envEscapes.Replace(m[2])+m[3]+m[4]
-		}
-		line, text = line+strings.Count(taken, "\n"), text[len(taken):]
-	}
-	return env, nil
 }

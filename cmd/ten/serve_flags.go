@@ -20,9 +20,15 @@ func (a *app) serveFlags(cmd *cobra.Command) func() config.Options {
 	f.StringVar(&s.Domain, "domain", "", "`domain` under which the services are reached (TENEMENT_DOMAIN; default: localhost)")
 	f.Int("tls-port", 0, "`port` that serves the same over TLS, with a certificate of the cluster's CA; 0 for none (TENEMENT_TLS_PORT)")
 	f.StringSliceVar(&s.TLSNames, "tls-name", nil, "further `names` and addresses of that certificate (TENEMENT_TLS_NAMES)")
-	f.BoolVar(&s.TLS, "tls", false, "serve HTTPS: not in this version, which refuses it")
-	f.StringVar(&s.Email, "email", "", "`address` for the ACME account, for --tls")
-	f.BoolVar(&s.Staging, "staging", false, "use the ACME staging server, for --tls")
+	f.BoolVar(&s.TLS, "tls", false, "serve HTTPS on port 443, and HTTP on port 80 (TENEMENT_TLS_ENABLED)")
+	f.StringVar(&s.Email, "email", "", "with --tls: order certificates under this `address`, and accept the authority's terms")
+	f.BoolVar(&s.Staging, "staging", false, "order from Let's Encrypt's test system, which browsers do not trust")
+	f.StringVar(&s.ACMEDirectory, "acme-directory", "", "`URL` of another authority than Let's Encrypt")
+	f.StringVar(&s.ACMECAFile, "acme-ca", "", "`file` with the root by which to trust the connection to that authority")
+	f.StringVar(&s.DNSProvider, "dns-provider", "", "`name` of the domain's DNS provider; wildcards then cover all instances")
+	f.StringVar(&s.DNSEnvFile, "dns-env-file", "", "`file` with that provider's variables, as NAME=VALUE")
+	f.StringSliceVar(&s.CertFiles, "cert-file", nil, "with --tls: `files` with certificates of your own, in PEM")
+	f.StringSliceVar(&s.KeyFiles, "key-file", nil, "`files` with their keys, in the same order")
 
 	f.StringSliceVar(&s.Join, "join", nil, "`addresses` of servers of the cluster to join, host or host:peer-port (TENEMENT_JOIN)")
 	f.StringVar(&s.SecretFile, "secret-file", "", "`file` with the cluster's secret, which 'ten secret' prints (TENEMENT_SECRET_FILE)")
@@ -35,8 +41,9 @@ func (a *app) serveFlags(cmd *cobra.Command) func() config.Options {
 	vote := f.Bool("vote", true, "let this server be given a vote (TENEMENT_VOTE)")
 
 	must(cmd.MarkFlagFilename("config", "toml"))
-	must(cmd.MarkFlagFilename("secret-file"))
-	must(cmd.MarkFlagFilename("token-file"))
+	for _, name := range []string{"secret-file", "token-file", "acme-ca", "dns-env-file", "cert-file", "key-file"} {
+		must(cmd.MarkFlagFilename(name))
+	}
 	return func() config.Options {
 		s.DataDir = a.dataDir
 		s.Port, s.TLSPort, s.BootstrapExpect = givenInt(cmd, "port"), givenInt(cmd, "tls-port"), givenInt(cmd, "bootstrap-expect")

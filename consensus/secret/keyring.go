@@ -79,6 +79,11 @@ func (k *Keyring) GossipKeys() [][]byte {
 	return each(k, func(key *key) []byte { return slices.Clone(key.gossip) })
 }
 
+// Derive returns a key for a purpose from each secret, the primary's first. All nodes get the same keys.
+func (k *Keyring) Derive(purpose string) [][32]byte {
+	return each(k, func(key *key) [32]byte { return [32]byte(key.secret.derive("for "+purpose, 32)) })
+}
+
 // CAs returns the certificate authorities, the primary's first.
 func (k *Keyring) CAs() []*CA { return each(k, func(key *key) *CA { return key.ca }) }
 

@@ -51,6 +51,7 @@ type Command struct {
 	UseJoinToken    *UseJoinToken    `json:"use_join_token,omitempty"`
 	PutSecret       *PutSecret       `json:"put_secret,omitempty"`
 	PutSealed       *PutSealed       `json:"put_sealed,omitempty"`
+	DeleteSealed    *DeleteSealed    `json:"delete_sealed,omitempty"`
 	Reseal          *Reseal          `json:"reseal,omitempty"`
 	PutRoute        *PutRoute        `json:"put_route,omitempty"`
 	DeleteRoute     *DeleteRoute     `json:"delete_route,omitempty"`
@@ -67,6 +68,8 @@ type Command struct {
 	PutBundle       *PutBundle       `json:"put_bundle,omitempty"`
 	ForgetBundles   *ForgetBundles   `json:"forget_bundles,omitempty"`
 	RestoreData     *RestoreData     `json:"restore_data,omitempty"`
+
+	CertificateEnding *CertificateEnding `json:"certificate_ending,omitempty"`
 
 	StartRun  *StartRun  `json:"start_run,omitempty"`
 	CancelRun *CancelRun `json:"cancel_run,omitempty"`

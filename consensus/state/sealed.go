@@ -51,3 +51,34 @@ func (c *PutSealed) apply(t *txn) (any, error) {
 	t.changed = true
 	return s, nil
 }
+
+// DeleteSealed removes a sealed value, if it is at that revision.
+type DeleteSealed struct {
+	Name    string `json:"name"`
+	IfMatch uint64 `json:"if_match"`
+}
+
+func (c *DeleteSealed) apply(t *txn) (any, error) {
+	have, ok := t.sealed.get(c.Name)
+	if !ok {
+		return nil, notFound("sealed value", c.Name)
+	}
+	if err := match(&c.IfMatch, have.Revision, "sealed value", c.Name); err != nil {
+		return nil, err
+	}
+	t.sealed, t.changed = t.sealed.delete(c.Name), true
+	return have, nil
+}
+
+// CertificateEnding makes an event and changes nothing. The state can't read certificates itself.
+type CertificateEnding struct {
+	Certificate api.TLSCertificate `json:"certificate"`
+}
+
+func (c *CertificateEnding) apply(t *txn) (any, error) {
+	if len(c.Certificate.Names) == 0 {
+		return nil, noKey("certificate.names")
+	}
+	t.emit(api.Event{Type: api.EventCertificateEnding, Key: c.Certificate.Names[0], Certificate: new(c.Certificate)})
+	return nil, nil
+}

@@ -44,7 +44,7 @@ func needs(op operation) int {
 		return max(2, since(5, c.Retire))
 	case *Roll, *EndRetired, *NodeBehind, *ChangeRoutes, *ForgetData, *Adopt, *PutBundle, *ForgetBundles:
 		return 5
-	case *Deploy, *Steer, *Rollback, *RestoreData, *DeployOne:
+	case *Deploy, *Steer, *Rollback, *RestoreData, *DeployOne, *DeleteSealed, *CertificateEnding:
 		return 5
 	case *DeleteNode:
 		return max(2, since(4, c.DataLost))

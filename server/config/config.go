@@ -56,6 +56,9 @@ type Config struct {
 
 	TrustedProxies []string `json:"trusted_proxies,omitempty"` // networks, as netip.Prefix writes them
 
+	// ProxyProtocol lets the trusted proxies name the visitor at the beginning of a connection.
+	ProxyProtocol bool `json:"proxy_protocol,omitempty"`
+
 	// CloseMetadata keeps instances from the metadata service of the cloud.
 	CloseMetadata bool `json:"close_metadata,omitempty"`
 	// MetricsPublic opens /metrics without a token.
@@ -93,14 +96,6 @@ func (c *Config) Host() string {
 		return c.Domain
 	}
 	return c.Bind
-}
-
-// TLS is settings.tls.
-type TLS struct {
-	Enabled   bool   `json:"enabled"`
-	ACMEEmail string `json:"acme_email,omitempty"`
-	Domain    string `json:"domain,omitempty"`
-	Staging   bool   `json:"staging,omitempty"`
 }
 
 // Cluster is the configuration for a cluster of several servers.
@@ -174,6 +169,10 @@ type Flags struct {
 	TLSPort  *int
 	TLSNames []string
 
+	ACMEDirectory, ACMECAFile string
+	DNSProvider, DNSEnvFile   string
+	CertFiles, KeyFiles       []string
+
 	Join            []string
 	SecretFile      string
 	TokenFile       string
@@ -197,6 +196,12 @@ func (f Flags) texts() map[string]flagText {
 	add("bind", "--bind", f.Bind)
 	add("domain", "--domain", f.Domain)
 	add("tls.acme_email", "--email", f.Email)
+	add("tls.acme_directory", "--acme-directory", f.ACMEDirectory)
+	add("tls.acme_ca_file", "--acme-ca", f.ACMECAFile)
+	add("tls.dns_provider", "--dns-provider", f.DNSProvider)
+	add("tls.dns_env_file", "--dns-env-file", f.DNSEnvFile)
+	add("tls.cert_files", "--cert-file", strings.Join(f.CertFiles, ","))
+	add("tls.key_files", "--key-file", strings.Join(f.KeyFiles, ","))
 	add("tls_names", "--tls-name", strings.Join(f.TLSNames, ","))
 	add("join", "--join", strings.Join(f.Join, ","))
 	add("secret_file", "--secret-file", f.SecretFile)

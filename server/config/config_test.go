@@ -68,6 +68,7 @@ http_bind = "127.0.0.2"
 close_metadata = true
 port = 9090
 tls_port = 9443
+proxy_protocol = true
 tls_names = ["Ten.example.com", "*.ten.example.com", "10.0.0.9"]
 trusted_proxies = ["127.0.0.1", "::1", "10.0.0.0/8"]
 domain = "example.com"
@@ -85,6 +86,17 @@ enabled = false
 acme_email = "ops@example.com"
 domain = "example.com"
 staging = true
+acme_directory = "https://ca.test/dir"
+acme_ca_file = "ca.pem"
+eab_key_id = "kid"
+eab_key_file = "eab"
+dns_provider = "hetzner"
+dns_env_file = "dns.env"
+resolvers = ["10.0.0.2"]
+skip_check = true
+cert_files = ["a.crt"]
+key_files = ["/a.key"]
+hsts = "24h"
 [cluster]
 join = ["10.0.0.1", "node2.example.com:7000", "::1"]
 secret_file = "secret"
@@ -166,7 +178,12 @@ func TestFull(t *testing.T) {
 		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
 
-		TLS: TLS{ACMEEmail: "ops@example.com", Domain: "example.com", Staging: true},
+		ProxyProtocol: true,
+		TLS: TLS{
+			ACMEEmail: "ops@example.com", Domain: "example.com", Staging: true, ACMEDirectory: "https://ca.test/dir", ACMECAFile: filepath.Join(dir, "ca.pem"),
+			EABKeyID: "kid", EABKeyFile: filepath.Join(dir, "eab"), DNSProvider: "hetzner", DNSEnvFile: filepath.Join(dir, "dns.env"),
+			Resolvers: []string{"10.0.0.2"}, SkipCheck: true, CertFiles: []string{filepath.Join(dir, "a.crt")}, KeyFiles: []string{"/a.key"}, HSTS: api.Seconds(86400),
+		},
 		Cluster: Cluster{
 			Join:       []string{"10.0.0.1:7947", "node2.example.com:7000", "[::1]:7947"},
 			SecretFile: filepath.Join(dir, "secret"), BootstrapExpect: 3, NodeName: "one", PeerPort: 7001, GossipPort: 7002, Vote: true, FixedPeerPort: true, FixedGossipPort: true,
@@ -202,11 +219,9 @@ func TestFull(t *testing.T) {
 		Routing: Routing{
 			Default: "web", Subdomain: map[string]string{"www": "web"}, Path: map[string]string{"/docs/*": "web"},
 		},
-		Warnings: []string{
-			"settings.tls.acme_email has no effect while settings.tls.enabled is false",
-			"settings.tls.domain has no effect while settings.tls.enabled is false",
-			"settings.tls.staging has no effect while settings.tls.enabled is false",
-		},
+	}
+	for _, k := range tlsKeys[1:] {
+		want.Warnings = append(want.Warnings, "settings."+k.name+" has no effect while settings.tls.enabled is false")
 	}
 	if !reflect.DeepEqual(c, want) {
 		t.Errorf("got  %+v\nwant %+v\ngot service  %+v\nwant service %+v", c, want, c.Services[0], want.Services[0])

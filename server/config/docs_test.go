@@ -65,14 +65,16 @@ func code(s string) string {
 
 func settingsTable(t *testing.T, keys []key[Config]) string {
 	one := 1
-	flags := Flags{Port: &one, BootstrapExpect: &one, PeerPort: &one, GossipPort: &one, Join: []string{"x"}, TLSPort: &one, TLSNames: []string{"x"}, Vote: new(bool)}
+	flags := Flags{Port: &one, BootstrapExpect: &one, PeerPort: &one, GossipPort: &one, TLSPort: &one, Vote: new(bool)}
 	for v, i := reflect.ValueOf(&flags).Elem(), 0; i < v.NumField(); i++ {
 		switch f := v.Field(i); f.Kind() {
 		case reflect.String:
 			f.SetString("x")
 		case reflect.Bool:
 			f.SetBool(true)
-		case reflect.Pointer, reflect.Slice: // set above
+		case reflect.Slice:
+			f.Set(reflect.ValueOf([]string{"x"}))
+		case reflect.Pointer: // set above
 		default:
 			t.Fatalf("flag of kind %s", f.Kind())
 		}

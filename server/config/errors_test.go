@@ -62,9 +62,9 @@ command = "app"
 [routing]
 defualt = "a"
 `, []string{
-		`FILE:4: settings.prot: got an unknown key (did you mean "port"?), want a key such as port, bind or tls`,
+		`FILE:4: settings.prot: got an unknown key (did you mean "port"?), want a key such as port, proxy_protocol or bind`,
 		`FILE:5: settings.zzz: got an unknown key, want a key such as tls, bind or port`,
-		`FILE:7: settings.tls.acme_mail: got an unknown key (did you mean "acme_email"?), want one of acme_email, domain, enabled, staging`,
+		`FILE:7: settings.tls.acme_mail: got an unknown key (did you mean "acme_email"?), want a key such as acme_email, acme_ca_file or domain`,
 		`FILE:9: service.a.comand: got an unknown key (did you mean "command"?), want a key such as command, build or env`,
 		`FILE:12: routing.defualt: got an unknown key (did you mean "default"?), want one of default, path, subdomain`,
 	}},
@@ -256,6 +256,7 @@ backoff_max_ms = 10
 max_restarts = 1001
 [settings.tls]
 enabled = true
+staging = true
 [service.a]
 command = "app"
 `, []string{
@@ -267,7 +268,7 @@ command = "app"
 		`FILE:8: settings.health_check_interval: got "10ms", want a duration from 100ms to 8760h`,
 		`FILE:9: settings.backoff_max_ms: got "10ms", want a duration from 1s to 8760h`,
 		`FILE:10: settings.max_restarts: got 1001, want a whole number from 0 to 1000`,
-		`FILE:12: settings.tls.enabled: got true, want false: this build of ten has no TLS of its own yet (let a proxy such as Caddy hold the certificates in front of it)`,
+		`FILE:12: settings.tls.enabled: got settings for ordering certificates, but no e-mail address, want --email or settings.tls.acme_email, too`,
 	}},
 	{"references", `
 [service.web]
@@ -395,13 +396,14 @@ func TestBadVariablesAndFlags(t *testing.T) {
 	port := 70000
 	dir := write(t, map[string]string{fileName: "[settings]\nport = \"x\"\ndomain = \"a b\"\n"})
 	o := options(dir, "TENEMENT_PORT=many", "TENEMENT_TLS_ENABLED=maybe", "TENEMENT_BACKOFF_MAX_MS=1")
-	o.Flags = Flags{Port: &port, TLS: true, Domain: "flag.test"}
+	o.Flags = Flags{Port: &port, TLS: true, Email: "ops@example.com", Domain: "flag.test"}
 	_, err := Load(o)
 	got := strings.ReplaceAll(err.Error(), dir, "DIR")
 	want := strings.Join([]string{
 		`DIR/tenement.toml:2: settings.port: got "x", want a whole number from 0 to 65535`,
+		`--domain: got "flag.test", want a public name such as "example.com": Let's Encrypt certifies no other ` +
+			`(give --domain; for a private name use --acme-directory, --cert-file, or --tls-port with the cluster's own CA)`,
 		`--port: got "70000", want a whole number from 0 to 65535`,
-		`--tls: got true, want false: this build of ten has no TLS of its own yet (let a proxy such as Caddy hold the certificates in front of it)`,
 		`TENEMENT_BACKOFF_MAX_MS: got "1ms", want a duration from 1s to 8760h`,
 		`TENEMENT_PORT: got "many", want a whole number from 0 to 65535`,
 		`TENEMENT_TLS_ENABLED: got "maybe", want true or false`,

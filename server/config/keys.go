@@ -51,7 +51,7 @@ var clusterKeys = []key[Config]{
 }
 
 // settingKeys are the keys of [settings].
-var settingKeys = []key[Config]{
+var settingKeys = append([]key[Config]{
 	word("data_dir", "where ten keeps its state, and each instance its data", func(c *Config) *string { return &c.DataDir }),
 	text("bind", "address to listen on; \"\": all of them", func(c *Config) *string { return &c.Bind }),
 	count("port", "port to listen on; 0: any free one", 0, 65535, func(c *Config) *int { return &c.Port }),
@@ -61,6 +61,7 @@ var settingKeys = []key[Config]{
 	word("domain", "the root domain: instances are {id}.{service}.{domain}", func(c *Config) *string { return &c.Domain }).
 		wants(`a host name such as "example.com"`),
 	list("trusted_proxies", "addresses and networks of proxies in front; ten believes what they say of a visitor's address and scheme", func(c *Config) *[]string { return &c.TrustedProxies }),
+	truth("proxy_protocol", "those proxies may begin a connection with a PROXY header, version 1 or 2", func(c *Config) *bool { return &c.ProxyProtocol }),
 	truth("close_metadata", "block the cloud's metadata address for instances that have users of their own; 'ten install' sets it", func(c *Config) *bool { return &c.CloseMetadata }),
 	truth("metrics_public", "answer /metrics without a token, as the original tenement did; the metrics name services and instances", func(c *Config) *bool { return &c.MetricsPublic }),
 	duration("health_check_interval", "seconds between health checks, unless a service says otherwise", time.Second, time.Millisecond,
@@ -80,11 +81,7 @@ var settingKeys = []key[Config]{
 		func(c *Config) *api.Duration { return &c.LogMaxAge }),
 	size("log_max_size", "room for the output of instances; the oldest goes first", api.MiB, func(c *Config) *api.Size { return &c.LogMaxSize }),
 	size("store_max_size", "room for pushed bundles, compressed; a push beyond it is refused", api.MiB, func(c *Config) *api.Size { return &c.StoreMaxSize }),
-	truth("tls.enabled", "serve HTTPS with certificates of its own; this version refuses it", func(c *Config) *bool { return &c.TLS.Enabled }),
-	text("tls.acme_email", "contact for the certificate authority", func(c *Config) *string { return &c.TLS.ACMEEmail }),
-	text("tls.domain", "domain of the certificates", func(c *Config) *string { return &c.TLS.Domain }),
-	truth("tls.staging", "use the certificate authority's test system", func(c *Config) *bool { return &c.TLS.Staging }),
-}
+}, tlsKeys...)
 
 // serviceKeys are the keys of [service.NAME].
 var serviceKeys = []key[api.Service]{

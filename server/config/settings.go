@@ -117,17 +117,17 @@ func (l *loader) readSettings() {
 
 // resolveSetting makes a path in a setting absolute. It starts from dir.
 func (l *loader) resolveSetting(dir, name string) {
-	for _, path := range []struct {
-		name string
-		at   *string
-	}{
-		{"data_dir", &l.cfg.DataDir},
-		{"secret_file", &l.cfg.Cluster.SecretFile},
-		{"token_file", &l.cfg.Cluster.TokenFile},
-	} {
-		if path.name == name && *path.at != "" {
-			*path.at = l.abs(dir, *path.at)
-		}
+	c, t := l.cfg, &l.cfg.TLS
+	path := map[string]*string{
+		"data_dir": &c.DataDir, "secret_file": &c.Cluster.SecretFile, "token_file": &c.Cluster.TokenFile,
+		"tls.acme_ca_file": &t.ACMECAFile, "tls.eab_key_file": &t.EABKeyFile, "tls.dns_env_file": &t.DNSEnvFile,
+	}[name]
+	if path != nil && *path != "" {
+		*path = l.abs(dir, *path)
+	}
+	paths := map[string][]string{"tls.cert_files": t.CertFiles, "tls.key_files": t.KeyFiles}[name]
+	for i := range paths {
+		paths[i] = l.abs(dir, paths[i])
 	}
 }
 
@@ -202,11 +202,8 @@ func tableOf(setting string) string {
 }
 
 func (l *loader) checkSettings() {
+	l.checkTLS()
 	l.checkCluster()
-	if l.cfg.TLS.Enabled {
-		l.addSetting("tls.enabled", "true", "false: this build of ten has no TLS of its own yet",
-			"let a proxy such as Caddy hold the certificates in front of it")
-	}
 	if !validDomain(l.cfg.Domain) {
 		l.addSetting("domain", quoted(l.cfg.Domain), `a host name such as "example.com"`, "")
 	}
@@ -238,6 +235,9 @@ func (l *loader) checkProxies() {
 			continue
 		}
 		out = append(out, network.String())
+	}
+	if l.cfg.ProxyProtocol && len(l.cfg.TrustedProxies) == 0 {
+		l.addSetting("proxy_protocol", "true", "trusted_proxies, too: only they may send the header", "")
 	}
 	l.cfg.TrustedProxies = out
 }
@@ -285,7 +285,7 @@ func (l *loader) warnings() []string {
 	for _, k := range ownKeys {
 		known = append(known, strings.TrimPrefix(variable(k.name), prefix))
 		if strings.HasPrefix(k.name, "tls.") && k.name != "tls.enabled" && !l.cfg.TLS.Enabled {
-			if _, given := l.from[k.name]; given {
+			if l.given(k.name) {
 				out = append(out, "settings."+k.name+" has no effect while settings.tls.enabled is false")
 			}
 		}

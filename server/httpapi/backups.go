@@ -28,10 +28,15 @@ func backupTable() []endpoint {
 		{"POST", "/api/backups", admin, "createBackup", "Make a backup now; answers once it is written and checked", nil, created(optional(write((*Server).createBackup)))},
 		{"POST", "/api/restore", admin, "restoreBackup", "Begin to restore one instance's data, or everything", nil, accepted(write((*Server).restoreBackup))},
 	}
+	return withPart(rows, func(c *Config) bool { return c.Backups != nil }, "this server makes no backups")
+}
+
+// withPart makes rows depend on an optional part of the Config, which reads the state by itself.
+func withPart(rows []endpoint, has func(*Config) bool, lacking string) []endpoint {
 	for i, row := range rows {
 		rows[i].run = func(s *Server, c *call) (any, error) {
-			if s.cfg.Backups == nil {
-				return none{}, api.Errorf(api.CodeConflict, "this server makes no backups")
+			if !has(&s.cfg) {
+				return none{}, api.Errorf(api.CodeConflict, "%s", lacking)
 			}
 			if err := s.chooseView(c); err != nil {
 				return none{}, err
@@ -44,16 +49,21 @@ func backupTable() []endpoint {
 
 func (s *Server) getBackupPlan(*call) (*api.BackupPlan, error) { return s.cfg.Backups.Plan() }
 
-// planMatch returns the revision that a change of the plan requires. Backups compares it with the
-// newest state.
 func (s *Server) planMatch(c *call) (*uint64, error) {
+	var revision uint64
+	if p, err := s.cfg.Backups.Plan(); err == nil {
+		revision = p.Revision
+	}
+	return sealedMatch(c, revision)
+}
+
+// sealedMatch returns the revision that a change of a sealed value requires. The value's keeper
+// compares it with the newest state; have is only what this node knows, or 0.
+func sealedMatch(c *call, have uint64) (*uint64, error) {
 	if revision, wildcard, _ := parseETag(c.args.text(ifMatchHeader)); revision != 0 && !wildcard {
 		return c.args.ifMatch(revision, true)
 	}
-	if p, err := s.cfg.Backups.Plan(); err == nil {
-		return c.args.ifMatch(p.Revision, true)
-	}
-	return c.args.ifMatch(0, false)
+	return c.args.ifMatch(have, have != 0)
 }
 
 func (s *Server) putBackupPlan(c *call, p *api.BackupPlan) (*api.BackupPlan, error) {

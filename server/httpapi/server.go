@@ -154,7 +154,8 @@ type Config struct {
 	// Upgrade hands the listeners to a new process.
 	Upgrade func(context.Context, api.UpgradeRequest) (api.UpgradeResult, error)
 	// Serves reports whether a host belongs to anything that there is.
-	Serves func(host string) bool
+	Serves       func(host string) bool
+	Certificates Certificates
 	// TLS tells about the node's certificates.
 	TLS func() api.TLSStatus
 	// CA returns the certificates of the cluster's CA, as PEM.

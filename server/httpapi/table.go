@@ -30,7 +30,7 @@ const admin, tenant, public = auth.AccessAdmin, auth.AccessTenant, auth.AccessPu
 
 // table is every endpoint of the API.
 func table(metricsPublic bool) []endpoint {
-	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), clusterTable(), providerTable())
+	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), certificateTable(), clusterTable(), providerTable())
 }
 
 // serverTable is what is about the node that answers.
@@ -48,7 +48,7 @@ func serverTable(metricsPublic bool) []endpoint {
 		{"GET", "/metrics", metrics, "getMetrics", "Prometheus metrics", nil, raw("text/plain", (*Server).serveMetrics)},
 		{"GET", "/api/openapi.json", public, "getOpenAPI", "This document", nil, raw("application/json", (*Server).serveOpenAPI)},
 		{"GET", "/api/telemetry", admin, "getTelemetry", "The node in figures", nil, read((*Server).telemetry)},
-		{"GET", "/api/tls/status", admin, "getTLSStatus", "The node's certificates", nil, read((*Server).tlsStatus)},
+		{"GET", "/api/tls/status", admin, "getTLSStatus", "The node's certificates, and those that hosts wait for", nil, read((*Server).tlsStatus)},
 		{"GET", "/api/tls/ask", public, "askCertificate", "200 if a proxy in front may get a certificate for the host, else 404; starts nothing", ask, raw("", (*Server).serveAsk)},
 		{"GET", "/api/node", admin, "getNode", "The node that answers", blockParams(), read((*Server).getNode)},
 		{"POST", "/api/upgrade", admin, "upgrade", "Replace the serving ten; no instance is restarted", nil, optional(write((*Server).upgrade))},

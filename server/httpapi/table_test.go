@@ -68,6 +68,8 @@ var goodBodies = map[string]string{
 	"moveInstance":      `{"to":"one"}`,
 	"putBackupPlan":     `{"to":"/b"}`,
 	"restoreBackup":     `{}`,
+	"putACME":           `{"email":"a@b.test"}`,
+	"renewCertificate":  `{"host":"b.test"}`,
 	"adoptData":         `{"node":"one","path":"notes/alice"}`,
 }
 
@@ -197,6 +199,7 @@ func TestTableIsComplete(t *testing.T) {
 		"GET /api/routes", "POST /api/routes", "GET /api/routes/{name}", "PUT /api/routes/{name}", "DELETE /api/routes/{name}",
 		"POST /api/chunks/missing", "POST /api/chunks", "PUT /api/bundles/{digest}", "GET /api/bundles", "GET /api/bundles/{digest}", "POST /api/bundles/gc",
 		"GET /api/backup", "PUT /api/backup", "DELETE /api/backup", "GET /api/backups", "POST /api/backups", "POST /api/restore",
+		"GET /api/tls/acme", "PUT /api/tls/acme", "DELETE /api/tls/acme", "POST /api/tls/renew",
 		"GET /api/services/{name}/history", "POST /api/services/{name}/deploy", "POST /api/services/{name}/rollback",
 		"POST /api/services/{name}/rollout", "POST /api/instances/{instance}/deploy", "PATCH /api/instances/{instance}/settings",
 		"GET /api/storage", "GET /api/storage/replicas", "GET /api/storage/leftovers", "POST /api/storage/gc", "GET /api/instances/{instance}/diff",

@@ -46,6 +46,7 @@ func (a admin) Status(ctx context.Context) api.ClusterStatus {
 	asking.Wait()
 	out.StoreProblems = append(out.StoreProblems, a.backups.Problems()...)
 	out.StoreProblems = append(out.StoreProblems, lacking...)
+	out.StoreProblems = append(out.StoreProblems, a.certificates.Problems()...)
 	return out
 }
 

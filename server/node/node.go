@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,6 +34,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/storage"
 	"github.com/tenement-fleet/tenement/server/backups"
 	"github.com/tenement-fleet/tenement/server/bundles"
+	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/httpapi"
 	"github.com/tenement-fleet/tenement/server/machine"
@@ -102,6 +104,8 @@ type Node struct {
 	proxy     *proxy.Proxy
 	sizes     sizes
 
+	certificates *certificates.Keeper
+
 	leaving atomic.Bool     // set before the others are told
 	life    context.Context // see Done
 	end     context.CancelCauseFunc
@@ -124,7 +128,8 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	}()
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
-		n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
+		n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates,
+		n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err
@@ -293,7 +298,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 
 // hiddenPaths returns the paths that programs must not see: the data directory and files with secrets.
 func (n *Node) hiddenPaths() []string {
-	out := append([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles()...)
+	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLS.SecretFiles())
 	for _, f := range []string{n.cfg.File, n.cfg.Cluster.SecretFile, n.cfg.Cluster.TokenFile} {
 		if f != "" {
 			out = append(out, f)
@@ -332,7 +337,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	}
 	trusted := n.cfg.TrustedNetworks()
 	n.api, err = httpapi.New(httpapi.Config{ //nolint:contextcheck // each request has its own
-		NodeID: n.consensus.ID(), Version: opts.Version, Cluster: c, Backups: n.backups,
+		NodeID: n.consensus.ID(), Version: opts.Version, Cluster: c, Backups: n.backups, Certificates: n.certificates,
 		Runtime: all, Storage: withAges{all, n.backups, n.now}, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
 		Registry: n.registry, MetricsPublic: n.cfg.MetricsPublic, Upgrade: opts.Upgrade, Logger: n.log, Now: opts.Now,
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting,
@@ -354,7 +359,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	}
 	n.shutdowns = leader.NewShutdowns(n.majorityWithout, n.now)
 	n.calls.Here = peering.Config{
-		Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas,
+		Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates,
 		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/machine"
 )
@@ -18,13 +18,13 @@ import (
 // This file holds most of the methods that package server calls.
 
 // Proxy answers visitors and the API, by host name.
-func (n *Node) Proxy() http.Handler { return n.proxy }
+func (n *Node) Proxy() http.Handler { return n.certificates.Handler(n.proxy) }
 
 // API answers the HTTP API whatever the host.
 func (n *Node) API() http.Handler { return n.api }
 
 // Certificates returns the certificates of the TLS port.
-func (n *Node) Certificates() *secret.WebCertificates { return n.web }
+func (n *Node) Certificates() *certificates.Keeper { return n.certificates }
 
 // PeerPorts returns the ports that need the cluster's secret.
 func (n *Node) PeerPorts() (out []string) {

@@ -61,6 +61,10 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	if n.cfg.Backup.To != "" {
 		n.wg.Go(func() { n.backups.Declare(run, n.cfg.Backup.Plan) })
 	}
+	n.wg.Go(func() { n.certificates.Run(run) })
+	if n.cfg.TLS.Enabled && n.cfg.TLS.ACMEEmail != "" {
+		n.wg.Go(func() { n.certificates.Declare(run, n.cfg.TLS.ACME) })
+	}
 	if declareErr != nil { // running programs are served meanwhile
 		n.wg.Go(func() { n.declareLater(run, declareErr) })
 	}

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/peers"
 )
@@ -56,21 +59,36 @@ func (n *Node) ownHosts() []string {
 	})
 }
 
-// tlsStatus describes the certificate of the TLS port.
-func (n *Node) tlsStatus() api.TLSStatus {
-	if n.cfg.TLSPort == 0 {
-		return api.TLSStatus{HTTPPort: n.cfg.Port}
+func (n *Node) openCertificates(_ context.Context, opts Config) (err error) {
+	t := &n.cfg.TLS
+	n.certificates, err = certificates.New(certificates.Config{
+		State: n.consensus, Calls: n.calls, Keyring: n.peers.Keyring, Seal: n.seal, Unseal: n.unseal,
+		Domain: n.router.Domain(), Subdomains: slices.Sorted(maps.Keys(n.cfg.Routing.Subdomain)), Knows: n.router.Knows,
+		Enabled: t.Enabled, HTTPPort: n.cfg.Port, TLSPort: n.cfg.TLSPort, CertFiles: t.CertFiles, KeyFiles: t.KeyFiles, HSTS: t.HSTS.Std(),
+		Fallback: n.web.For, Version: opts.Version, Now: n.now, Logger: n.log,
+	})
+	if err != nil {
+		return err
 	}
-	out := api.TLSStatus{Enabled: true, Domain: n.cfg.Domain, HTTPPort: n.cfg.Port, HTTPSPort: n.cfg.TLSPort}
+	return n.registry.Register(n.certificates)
+}
+
+// tlsStatus describes the certificates of the TLS port.
+func (n *Node) tlsStatus() api.TLSStatus {
+	out := n.certificates.Status()
+	if out.HTTPPort = n.cfg.Port; n.cfg.TLSPort == 0 {
+		return out
+	}
+	out.Enabled, out.Domain, out.HTTPSPort = true, n.cfg.Domain, n.cfg.TLSPort
 	cert, err := n.web.For(nil)
 	if err != nil { // it was made once before
 		n.log.Error("the TLS port has no certificate", "error", err)
 		return out
 	}
-	names := slices.Clone(cert.Leaf.DNSNames)
+	own := api.TLSCertificate{Names: slices.Clone(cert.Leaf.DNSNames), Issuer: cert.Leaf.Issuer.CommonName, NotAfter: cert.Leaf.NotAfter, Source: api.CertificateCluster}
 	for _, ip := range cert.Leaf.IPAddresses {
-		names = append(names, ip.String())
+		own.Names = append(own.Names, ip.String())
 	}
-	out.Certificates = []api.TLSCertificate{{Names: names, Issuer: cert.Leaf.Issuer.CommonName, NotAfter: cert.Leaf.NotAfter}}
+	out.Certificates = slices.Insert(out.Certificates, 0, own)
 	return out
 }

@@ -29,6 +29,8 @@ type Config struct {
 	Runs     Runs
 	Meter    Meter
 	Backups  Backups
+
+	Certificates Certificates
 	// Proxy gets the visitors' requests that other nodes pass on; see [proxy.Proxy.ServePeer].
 	Proxy  http.Handler
 	Logger *slog.Logger

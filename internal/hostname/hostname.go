@@ -1,0 +1,26 @@
+// Package hostname tells how a DNS name stands to the public suffix list.
+package hostname
+
+import (
+	"strings"
+
+	"golang.org/x/net/publicsuffix"
+)
+
+// Private reports whether nobody can register a name or a parent of it, as with localhost and
+// home.internal. No public authority certifies such a name.
+func Private(name string) bool {
+	name = strings.ToLower(strings.TrimSuffix(name, "."))
+	suffix, icann := publicsuffix.PublicSuffix(name)
+	return !icann && !strings.Contains(suffix, ".") || !strings.Contains(name, ".") || strings.HasSuffix(name, ".arpa")
+}
+
+// Registered returns the part of a name that its owner has registered: example.co.uk for
+// a.example.co.uk. Authorities count certificates by it.
+func Registered(name string) string {
+	name = strings.TrimPrefix(name, "*.")
+	if registered, err := publicsuffix.EffectiveTLDPlusOne(name); err == nil {
+		return registered
+	}
+	return name
+}

@@ -1,0 +1,136 @@
+// Package certificates gives every host of a cluster a certificate. The leader orders and renews, the
+// state keeps the results sealed, and every server serves them. DESIGN.md says why.
+package certificates
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/tenement-fleet/tenement/consensus"
+	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/consensus/state"
+	"github.com/tenement-fleet/tenement/server/peering"
+)
+
+// Config configures [New].
+type Config struct {
+	State   *consensus.Node
+	Calls   *peering.Cluster
+	Keyring *secret.Keyring
+	Seal    func(name string, plaintext []byte, ifMatch *uint64) state.PutSealed
+	Unseal  func(*state.Sealed) ([]byte, error)
+
+	// Domain is in lower case. Subdomains are the further names below it that lead to services.
+	Domain     string
+	Subdomains []string
+	// Knows reports whether a host leads to something that exists.
+	Knows func(host string) bool
+
+	// Enabled makes this server serve the certificates, and send visitors to TLSPort. Without it the
+	// server still orders as the leader, and answers the authority.
+	Enabled           bool
+	HTTPPort, TLSPort int
+	// CertFiles and KeyFiles are pairs. Without KeyFiles, each of CertFiles holds its key too.
+	CertFiles, KeyFiles []string
+	HSTS                time.Duration
+	// Fallback serves a host that has no other certificate.
+	Fallback func(*tls.ClientHelloInfo) (*tls.Certificate, error)
+
+	Version string
+	Now     func() time.Time
+	Logger  *slog.Logger
+}
+
+// Keeper is one node's part in certificates.
+type Keeper struct {
+	cfg Config
+
+	// For handshakes, which take no lock.
+	files    atomic.Pointer[[]*fileCertificate]
+	parsed   sync.Map // name of a record → *served
+	tickets  atomic.Pointer[tls.Config]
+	unserved chan string  // hosts that visitors asked for in vain
+	unsigned chan *served // certificates that want an OCSP staple
+
+	// For the leader.
+	challenges sync.Map // host → peering.Challenge
+	visits     chan string
+
+	undeclared atomic.Pointer[string] // why the file's settings are not in effect
+	index      index
+	surveys    surveys
+}
+
+// backlog is the room of the channels that handshakes send to. A full one drops what is sent.
+const backlog = 256
+
+// New reads the certificate files, and fails if one can't be used.
+func New(cfg Config) (*Keeper, error) {
+	k := &Keeper{cfg: cfg, unserved: make(chan string, backlog), unsigned: make(chan *served, backlog), visits: make(chan string, backlog)}
+	k.rotateTickets()
+	return k, k.openFiles()
+}
+
+// Run does this node's background work until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	if k.cfg.TLSPort != 0 {
+		wg.Go(func() { k.keepTickets(ctx) })
+	}
+	if !k.cfg.Enabled {
+		return
+	}
+	wg.Go(func() { k.reportVisits(ctx) })
+	wg.Go(func() { k.fetchStaples(ctx) })
+	if len(k.cfg.CertFiles) > 0 {
+		wg.Go(func() { k.watchFiles(ctx) })
+	}
+}
+
+func offer[T any](to chan<- T, value T) bool {
+	select {
+	case to <- value:
+		return true
+	default:
+		return false
+	}
+}
+
+func (k *Keeper) asNode(ctx context.Context) context.Context {
+	return consensus.WithActor(ctx, consensus.Actor{Node: k.cfg.State.ID()})
+}
+
+// load leaves into as it is if the state has no such value.
+func (k *Keeper) load(v *state.View, name string, into any) error {
+	s, ok := v.Sealed(name)
+	if !ok {
+		return nil
+	}
+	text, err := k.cfg.Unseal(s)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(text, into)
+}
+
+// store fails if the value has changed since v.
+func (k *Keeper) store(ctx context.Context, v *state.View, name string, value any) error {
+	text, err := json.Marshal(value)
+	if err != nil {
+		return err
+	}
+	return k.cfg.State.PutSealed(ctx, k.cfg.Seal(name, text, new(revisionOf(v, name))))
+}
+
+func revisionOf(v *state.View, name string) uint64 {
+	if s, ok := v.Sealed(name); ok {
+		return s.Revision
+	}
+	return 0
+}

@@ -1,0 +1,48 @@
+package config
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/tenement-fleet/tenement/api"
+)
+
+const withTLS = "[settings.tls]\nenabled = true\nacme_email = \"ops@example.com\"\ndomain = \"example.com\"\n"
+
+// The original's three keys are enough.
+func TestTLSDefaults(t *testing.T) {
+	c, _ := load(t, withTLS)
+	a, err := c.TLS.ACME()
+	if err != nil || c.Port != 80 || c.TLSPort != 443 || c.Domain != "example.com" || a.Directory != api.LetsEncrypt {
+		t.Errorf("got ports %d and %d, %s, %+v, %v", c.Port, c.TLSPort, c.Domain, a, err)
+	}
+	c, _ = load(t, withTLS, "TENEMENT_PORT=8080", "TENEMENT_TLS_PORT=8443", "TENEMENT_TLS_STAGING=true")
+	if a, _ = c.TLS.ACME(); c.Port != 8080 || c.TLSPort != 8443 || a.Directory != api.LetsEncryptStaging {
+		t.Errorf("got ports %d and %d, %+v", c.Port, c.TLSPort, a)
+	}
+}
+
+func TestDNSVariables(t *testing.T) {
+	for env, want := range map[string]string{
+		"\ufeffexport DO_AUTH_TOKEN=\"sesame\"\r\n": "",
+		"DO_TOKEN=sesame":            `got "no DO_AUTH_TOKEN", want the variables of digitalocean`,
+		"sesame":                     "line 1 is not NAME=VALUE",
+		"DO_AUTH_TOKEN=x\nsesame0==": `got "(hidden)"`,
+		"\n":                         "is empty",
+	} {
+		dir := write(t, map[string]string{fileName: withTLS + "dns_provider = \"digitalocean\"\ndns_env_file = \"dns.env\"\n", "dns.env": env})
+		c, err := Load(options(dir))
+		if want != "" {
+			if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "sesame") {
+				t.Errorf("%q: got %v, want %s", env, err, want)
+			}
+			continue
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if a, err := c.TLS.ACME(); err != nil || a.Secrets.DNS["DO_AUTH_TOKEN"] != "sesame" {
+			t.Errorf("%q: got %+v, %v", env, a, err)
+		}
+	}
+}
