@@ -23,6 +23,7 @@ const module = "github.com/tenement-fleet/tenement/"
 var allowed = map[string][]string{
 	"api":                        {},
 	"internal":                   {"internal"},
+	"internal/acmetest":          {"api"},
 	"api/execws":                 {"api"},
 	"terraform/modules":          {},
 	"api/client":                 {"api"},
@@ -94,7 +95,7 @@ const everybodys = "internal"
 
 // onlyTests lists the packages that nothing but tests may import: the provider's
 // acceptance tests need a cluster, which the provider itself must know nothing of.
-var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest"}
+var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest"}
 
 // standardOnly lists the packages that may import nothing but the standard library.
 var standardOnly = []string{"api"}
