@@ -140,6 +140,8 @@ type TLSStatus struct {
 
 	// Authority is the directory at which the cluster orders; empty if it orders nothing.
 	Authority string `json:"authority,omitempty"`
+	// AuthorityProblem says why the leader can't use its account there. Warnings has the same text.
+	AuthorityProblem string `json:"authority_problem,omitempty"`
 	// Missing counts the certificates that hosts wait for. Queue lists the first thousand, in order.
 	Missing int        `json:"missing,omitempty"`
 	Queue   []TLSOrder `json:"queue,omitempty"`

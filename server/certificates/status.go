@@ -63,6 +63,7 @@ func (k *Keeper) survey(v *state.View) *survey {
 	}
 	due := queue(in)
 	if have := (account{}); k.load(v, sealedAccount, &have) == nil && have.Problem != "" && have.Settings == settings.Revision {
+		s.status.AuthorityProblem = have.Problem
 		if s.warn(have.Problem); len(due) > 0 {
 			s.addProblem("certificates", api.StateFailed, have.Problem)
 		}
