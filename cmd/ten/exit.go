@@ -32,7 +32,7 @@ const exitCodesHelp = `ten exits with one of these codes:
     0  it worked
     1  it failed, and no other code applies
     2  wrong usage, or input that breaks a rule, the configuration included
-    3  no such service, instance, fleet, node or token
+    3  no such service, instance, fleet, node, token or certificate
     4  a wait timed out, and the outcome is unknown
     5  no token, a wrong one, or one that may not do this
     6  no server could be reached, or the server is not available now
@@ -41,7 +41,8 @@ const exitCodesHelp = `ten exits with one of these codes:
   130  interrupted (Ctrl-C)
 
 'ten health' also exits with 1 when it finds a problem. 'ten doctor' does so when
-'ten serve' would not work.`
+'ten serve' would not work, and 'ten certs HOST' while the host has no valid
+certificate.`
 
 // usageError is an error about the command line itself.
 type usageError struct {

@@ -37,6 +37,7 @@ type fakeServer struct {
 	plan      []api.Decision
 	secret    api.SecretStatus
 	restored  string
+	certs     fakeCerts
 	onPoll    func()              // called by a blocking query of instances instead of hangUp
 	onHealth  func(*api.Instance) // called after somebody has heard how it does
 	asked     []string            // method path?query of each request
@@ -131,6 +132,7 @@ func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.routeRest(mux)
 	f.routeCluster(mux)
 	f.routeStorage(mux)
+	f.certs.route(mux)
 	mux.ServeHTTP(w, r)
 }
 

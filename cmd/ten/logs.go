@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -144,7 +145,8 @@ func (a *app) eventsCommand() *cobra.Command {
 	var after uint64
 	cmd := &cobra.Command{
 		Use: "events", Short: "Show changes of the state as they come",
-		Long: `Shows every change of services, instances, nodes and tokens until Ctrl-C. --json
+		Long: `Shows every change of services, instances, nodes and tokens until Ctrl-C. It also
+shows a certificate that nothing renews, 30 and 7 days before its end. --json
 prints one event a line, with the changed object.`,
 		Example: "  ten events\n  ten events --json | jq .key",
 		Args:    between(0, 0),
@@ -179,6 +181,9 @@ func (a *app) printEvent(e api.Event) error {
 	}
 	if e.Failover != nil {
 		detail = "  " + e.Failover.String()
+	}
+	if c := e.Certificate; c != nil {
+		detail = "  " + a.endOf(c) + "; " + cmp.Or(c.Problem, cureOfEnding(c))
 	}
 	return a.printf("%d  %s  %s%s\n", e.Index, cleanText(string(e.Type)), cleanText(e.Key), cleanText(detail))
 }

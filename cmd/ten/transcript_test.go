@@ -213,6 +213,13 @@ func (w *world) change(t *testing.T, what string) {
 		o.State, o.Reason = api.StateFailed, "ended with exit code 1"
 	case "cluster":
 		w.server.grow(rest)
+	case "certs":
+		w.server.stageCerts(rest)
+	case "file":
+		name, text, _ := strings.Cut(rest, " ")
+		if err := os.WriteFile(filepath.Join(w.dir, name), []byte(text+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	case "patient": // its streams leave other requests alone
 		w.server.hangUp = func(r *http.Request) {
 			w.server.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 
 // usageTemplate is the help of a command below its text. It is cobra's, without the global flags.
 const usageTemplate = `Usage:
-  {{if .Annotations.alone}}{{.CommandPath}} [COMMAND]{{else if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}{{if .HasExample}}
+  {{if .Annotations.alone}}{{.CommandPath}} [{{.Annotations.alone}}]{{else if .HasAvailableSubCommands}}{{.CommandPath}} COMMAND{{else}}{{.UseLine}}{{end}}{{if .HasExample}}
 
 Examples:
 {{.Example}}{{end}}{{if .HasAvailableSubCommands}}{{$all := .Commands}}{{if not .Groups}}
@@ -69,7 +69,7 @@ func alone(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	run := cmd.RunE
 	group(cmd, subs...)
 	cmd.RunE = run
-	cmd.Annotations = map[string]string{"alone": "yes"}
+	cmd.Annotations = map[string]string{"alone": "COMMAND"} // what may follow, for the help
 	return cmd
 }
 
@@ -105,6 +105,7 @@ var otherWords = map[string][]string{
 	"service": {"apply", "define"},
 	"install": {"enable", "setup"},
 	"config":  {"validate", "show"},
+	"certs":   {"certificates", "tls", "ssl", "https", "acme"},
 
 	"ten backup":        {"now", "create", "run", "start"},
 	"ten backup set":    {"init", "setup", "enable"},
