@@ -63,3 +63,18 @@ func TestSealedOutlivesRotation(t *testing.T) {
 		t.Errorf("restored: %s", names)
 	}
 }
+
+func TestDeleteSealed(t *testing.T) {
+	d := drive(t)
+	remove := func(revision uint64) Command {
+		return Command{DeleteSealed: &DeleteSealed{Name: "key", IfMatch: revision}}
+	}
+	d.fails(remove(1), api.CodeNotFound)
+	d.must(Command{PutSealed: &PutSealed{Name: "key", Value: []byte("x"), SecretID: "aa"}})
+	s, _ := d.View().Sealed("key")
+	d.fails(remove(s.Revision+1), api.CodeStaleRevision)
+	d.must(remove(s.Revision))
+	if _, ok := d.View().Sealed("key"); ok {
+		t.Error("the value is still there")
+	}
+}

@@ -84,7 +84,8 @@ func (k *Keeper) signIn(ctx context.Context, a *authority) (err error) {
 	contact := []string{"mailto:" + a.settings.Email}
 	a.account, err = a.client.GetAccount(ctx, acme.Account{PrivateKey: key})
 	if err == nil && len(a.account.Contact) > 0 && !slices.Equal(a.account.Contact, contact) {
-		a.account, err = a.client.UpdateAccount(ctx, acme.Account{PrivateKey: key, Location: a.account.Location, Status: a.account.Status, Contact: contact})
+		// The result lacks the account's URL.
+		_, err = a.client.UpdateAccount(ctx, acme.Account{PrivateKey: key, Location: a.account.Location, Status: a.account.Status, Contact: contact})
 	}
 	if !isProblem(err, acme.ProblemTypeAccountDoesNotExist) {
 		return err

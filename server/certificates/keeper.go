@@ -61,6 +61,7 @@ type Keeper struct {
 	challenges sync.Map // host → peering.Challenge
 	visits     chan string
 
+	declares   atomic.Bool            // the file has settings
 	undeclared atomic.Pointer[string] // why the file's settings are not in effect
 	index      index
 	surveys    surveys

@@ -77,6 +77,8 @@ var noRecord = &record{}
 // renewsAt returns when a record needs its next certificate. A test certificate replaces no trusted one.
 func renewsAt(r *record, settings api.ACME, now time.Time) (time.Time, bool) {
 	switch {
+	case r.Directory == settings.Directory && !r.Forced && r.StoredAt.Sub(now) > time.Hour: // by a clock that was wrong
+		return r.NotAfter.Add(-r.lifetime() / 3), true
 	case r.Directory == settings.Directory && !r.Forced:
 		return r.RenewAt, true
 	case r.Directory != settings.Directory && settings.Directory == api.LetsEncryptStaging && r.usable(now):

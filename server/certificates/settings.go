@@ -105,9 +105,12 @@ func (k *Keeper) DeleteACME(ctx context.Context, ifMatch *uint64) error {
 	return k.cfg.State.DeleteSealed(ctx, sealedSettings, revisionOf(v, sealedSettings))
 }
 
+const overruledText = "this server's own settings for certificates have no effect: those of 'ten certs set' or Terraform hold until 'ten certs off'"
+
 // Declare stores the settings of this node's file, and tries until that succeeds. Settings that came
 // by the API stay, so that a restart does not undo 'ten certs set' or Terraform.
 func (k *Keeper) Declare(ctx context.Context, read func() (api.ACME, error)) {
+	k.declares.Store(true)
 	defer k.undeclared.Store(nil)
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
 		err := k.declare(ctx, read)
@@ -127,7 +130,7 @@ func (k *Keeper) declare(ctx context.Context, read func() (api.ACME, error)) err
 	}
 	have, _ := k.settingsIn(v)
 	if have.Source == api.SourceAPI {
-		k.cfg.Logger.Warn("this server's settings for certificates have no effect: those of 'ten certs set' or Terraform hold until 'ten certs off'")
+		k.cfg.Logger.Warn(overruledText)
 		return nil
 	}
 	a, err := read()

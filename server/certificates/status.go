@@ -96,6 +96,9 @@ func (k *Keeper) addAdvice(s *survey, settings api.ACME) {
 	if !k.cfg.Enabled {
 		s.warn("this server does not serve the certificates: start it with --tls")
 	}
+	if k.declares.Load() && settings.Source == api.SourceAPI {
+		s.warn(overruledText)
+	}
 	if settings.Directory == api.LetsEncryptStaging {
 		s.warn("certificates come from Let's Encrypt's test system, which browsers do not trust: turn staging off once they arrive")
 	}

@@ -18,6 +18,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/acmetest"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/fake"
 	"github.com/tenement-fleet/tenement/server/servertest"
@@ -26,7 +27,8 @@ import (
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m,
 		// What asks a node that is gone ends a moment after memberlist was shut down.
-		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))
+		goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"),
+		goleak.IgnoreAnyFunction(acmetest.Leak))
 }
 
 func ref(id string) api.Ref { return api.Ref{Service: "app", ID: id} }
