@@ -37,7 +37,7 @@ var types = []any{
 	new(api.JoinToken), new(api.JoinTokenRequest), new(api.CreatedJoinToken), new(api.SecretStatus), new(api.SecretNode),
 	new(api.RegistryServices), new(api.RegistryVersions), new(api.RegistryVersion), new(api.RegistryPlatform),
 	new(api.RegistryPackage), new(api.RegistrySigningKeys), new(api.RegistryKey),
-	new(api.Route), new(api.Backend), new(api.RouteStatus), new(api.BackendStatus),
+	new(api.Route), new(api.Backend), new(api.RouteStatus), new(api.BackendStatus), new(api.Guard), new(api.GuardUser),
 	new(api.Bundle), new(api.ChunkQuery), new(api.MissingChunks), new(api.StoreUsage),
 	new(api.RolloutRules), new(api.ServiceChange), new(api.InstanceDeploy), new(api.RolloutRequest), new(api.RollbackRequest),
 	new(api.History), new(api.HistoryEntry), new(api.Revision), new(api.Answers),

@@ -155,6 +155,7 @@ func TestObjects(t *testing.T) {
 	testObject[api.Fleet](t, "Revision", "CreatedAt", "CreateKey", "UpdatedAt")
 	testObject[api.Route](t, "Revision", "CreatedAt", "CreateKey", "UpdatedAt")
 	testObject[api.Backend](t)
+	testObject[api.Guard](t)
 	testObject[api.PlacementRules](t)
 	testObject[api.JoinToken](t, "Revision", "CreatedAt", "Uses")
 	testObject[api.Node](t, "Revision", "JoinedAt", "Status", "StatusReason", "StatusSince", "Deadline", "Behind")

@@ -70,6 +70,9 @@ type RoutePut struct {
 	// IfMatch, if set, must be the current revision, 0 for a route that does not exist. A route
 	// that is already as wanted may have another revision.
 	IfMatch *uint64 `json:"if_match,omitempty"`
+	// PasswordsFrom names another route. A user who is given without a password gets the password
+	// that the user has there. A rename and a swap need it.
+	PasswordsFrom string `json:"passwords_from,omitempty"`
 }
 
 // RouteDelete removes a route. It is no error if there is none.
@@ -96,6 +99,9 @@ func (r *RoutesRequest) Validate() error {
 	}
 	for i := range r.Put {
 		once("put.route.name", r.Put[i].Route.Name)
+		if from := r.Put[i].PasswordsFrom; from != "" {
+			c.name("put.passwords_from", from)
+		}
 	}
 	if err := c.err(); err != nil {
 		return err

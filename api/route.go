@@ -23,7 +23,10 @@ type Route struct {
 	Mode     RouteMode `json:"mode"`
 	// Message is what clients read while the mode is maintenance.
 	Message string `json:"message,omitempty"`
-	Source  Source `json:"source"`
+	// Guard says who may use the route. A put without one keeps the stored guard. A put of an empty
+	// one removes it.
+	Guard  *Guard `json:"guard,omitempty"`
+	Source Source `json:"source"`
 
 	Revision  uint64    `json:"revision,omitempty"`
 	CreatedAt time.Time `json:"created_at,omitzero"`
@@ -59,6 +62,9 @@ type RouteStatus struct {
 	Route
 	// Effective has an entry for each of Backends, in their order.
 	Effective []BackendStatus `json:"effective"`
+	// Unguarded tells the ways to the backends that Guard does not cover, and how to close each. A list
+	// of routes leaves it out.
+	Unguarded []string `json:"unguarded,omitempty"`
 }
 
 // BackendStatus is a backend and what it gets now.
@@ -91,6 +97,7 @@ const (
 func (r *Route) SetDefaults() {
 	setDefault(&r.Mode, RouteLive)
 	setDefault(&r.Source, SourceAPI)
+	r.Guard.SetDefaults()
 	for i := range r.Backends {
 		r.Backends[i].SetDefaults()
 	}
@@ -125,6 +132,7 @@ func (r *Route) Validate() error {
 	r.checkBackends(&c)
 	check(&c, len(r.Message) <= MaxRouteMessage && readable(r.Message), "message", r.Message,
 		"at most "+strconv.Itoa(MaxRouteMessage)+" bytes of text without control characters")
+	r.Guard.check(&c)
 	check(&c, slices.Contains(Sources(), r.Source), "source", r.Source, oneOf[Source](Sources()))
 	return c.err()
 }
@@ -227,12 +235,13 @@ func (r *Route) EffectivePaths() []string {
 func (r *Route) Equal(o *Route) bool {
 	return r.Name == o.Name && slices.Equal(r.Hosts, o.Hosts) && slices.Equal(r.Paths, o.Paths) &&
 		slices.EqualFunc(r.Backends, o.Backends, func(a, b Backend) bool { return a.Equal(&b) }) &&
-		r.Mode == o.Mode && r.Message == o.Message && r.Source == o.Source
+		r.Mode == o.Mode && r.Message == o.Message && r.Guard.Equal(o.Guard) && r.Source == o.Source
 }
 
 // Clone returns a deep copy.
 func (r *Route) Clone() *Route {
 	c := *r
+	c.Guard = r.Guard.Clone()
 	c.Hosts, c.Paths, c.Backends = slices.Clone(r.Hosts), slices.Clone(r.Paths), slices.Clone(r.Backends)
 	for i := range c.Backends {
 		c.Backends[i] = *r.Backends[i].Clone()
