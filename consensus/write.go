@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -113,10 +114,18 @@ func (n *Node) DeleteFleet(ctx context.Context, ref api.Ref, ifMatch *uint64, no
 // PutRoute creates or replaces a route; see [Node.PutService].
 func (n *Node) PutRoute(ctx context.Context, r *api.Route, ifMatch *uint64) (*api.Route, error) {
 	c, err := completed(r.Clone())
-	if err != nil {
+	if err = cmp.Or(err, checkHashed(r)); err != nil {
 		return nil, err
 	}
 	return stored[*api.Route](n.submit(ctx, &state.Command{PutRoute: &state.PutRoute{Route: c, IfMatch: ifMatch}}))
+}
+
+// checkHashed keeps passwords out of the log. Whoever takes a request replaces them by hashes.
+func checkHashed(r *api.Route) error {
+	if r.Guard != nil && slices.ContainsFunc(r.Guard.Users, func(u api.GuardUser) bool { return u.Password != "" }) {
+		return api.Errorf(api.CodeInternal, "put route %s: a password is not hashed", r.Name)
+	}
+	return nil
 }
 
 // DeleteRoute removes a route, and returns the index at which it is gone.
@@ -132,7 +141,10 @@ func (n *Node) ChangeRoutes(ctx context.Context, r api.RoutesRequest) ([]*api.Ro
 		p := &r.Put[i]
 		p.Route = *p.Route.Clone()
 		p.Route.SetDefaults()
-		c.Put = append(c.Put, state.PutRoute(*p))
+		if err := checkHashed(&p.Route); err != nil {
+			return nil, err
+		}
+		c.Put = append(c.Put, state.PutRoute{Route: p.Route, IfMatch: p.IfMatch})
 	}
 	for _, d := range r.Delete {
 		c.Delete = append(c.Delete, state.DeleteRoute(d))

@@ -87,6 +87,10 @@ func (c *PutRoute) revise(t *txn, have *api.Route) (*api.Route, error) {
 	if err := match(c.IfMatch, was.Revision, "route", r.Name); err != nil {
 		return nil, err
 	}
+	var err error
+	if r.Guard, err = guardAfter(&r, have); err != nil {
+		return nil, err
+	}
 	r.CreatedAt = t.now
 	if have != nil {
 		if have.Equal(&r) {
@@ -135,7 +139,7 @@ func (c *ChangeRoutes) apply(t *txn) (any, error) {
 		p := &c.Put[i]
 		have, exists := t.routes.get(p.Route.Name)
 		out[i] = have
-		if creates := p.IfMatch != nil && *p.IfMatch == 0; exists && !creates && have.Equal(&p.Route) {
+		if creates := p.IfMatch != nil && *p.IfMatch == 0; exists && !creates && p.leaves(have) {
 			continue
 		}
 		r, err := p.revise(t, have)

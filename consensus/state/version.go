@@ -55,7 +55,7 @@ func needs(op operation) int {
 	case *PutFleet:
 		return max(2, since(5, c.Fleet.CreateKey != ""))
 	case *PutRoute:
-		return max(2, since(5, c.Route.CreateKey != ""))
+		return max(2, since(5, c.Route.CreateKey != "" || c.Route.Guard != nil))
 	case *PutService:
 		return max(serviceNeeds(&c.Service), since(5, c.Rollout))
 	case *PutInstance:
