@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -74,7 +75,7 @@ func decodeStrict(data []byte, dst any, fields []jsonField) error {
 		return &api.FieldError{Field: "body", Got: clip(string(object)), Want: "a JSON object"}
 	}
 	if wellNamed(object, fields) && json.Unmarshal(object, dst) == nil {
-		return checkSettings(object, dst)
+		return cmp.Or(checkSettings(object, dst), checkGuards(object, dst))
 	}
 	return wrongFields(object, reflect.ValueOf(dst).Elem(), fields)
 }
@@ -136,14 +137,14 @@ func syntaxError(data []byte, err error) error {
 	}
 }
 
-// fieldError is the error of a field's value. It leaves out the values of an environment, which are
-// secrets.
+// fieldError is the error of a field's value. It leaves out the values that may hold secrets: an
+// environment or a password.
 func fieldError(name string, t reflect.Type, raw json.RawMessage, err error) api.FieldError {
 	got, want := clip(string(raw)), wantOf(t)
 	if fe, ok := errors.AsType[*api.FieldError](err); ok {
 		want = fe.Want
 	}
-	if name == "env" || name == "secret_env" || name == "secrets" || name == "settings" || name == "instances" {
+	if slices.Contains([]string{"env", "secret_env", "secrets", "settings", "instances", "guard", "users", "password", "put", "route"}, name) {
 		got = "(hidden)"
 	}
 	return api.FieldError{Field: name, Got: got, Want: want}

@@ -196,10 +196,26 @@ func (s *schemaSet) add(t reflect.Type) {
 	s.out[t.Name()] = schema // first, for types that hold themselves
 	properties, required := object{}, []string{}
 	s.fill(t, properties, &required)
+	describeGuard(t, schema, properties)
 	schema["properties"] = properties
 	// Whatever has defaults may leave out everything.
 	if _, defaults := reflect.PointerTo(t).MethodByName("SetDefaults"); !defaults && len(required) > 0 {
 		schema["required"] = required
+	}
+}
+
+// describeGuard adds the rules of guards that their types do not show.
+func describeGuard(t reflect.Type, schema, properties object) {
+	switch t {
+	case reflect.TypeFor[api.Guard]():
+		schema["description"] = "A visitor needs an address of allow and the password of one of users. An empty list asks for nothing. " +
+			"A put without a guard keeps the stored guard. A put of {} removes it."
+	case reflect.TypeFor[api.GuardUser]():
+		delete(properties, "hash") // no request and no answer has it
+		properties["password"] = object{
+			"type": "string", "format": "password", "writeOnly": true,
+			"description": api.WantPassword + ". A user without one keeps the stored password.",
+		}
 	}
 }
 

@@ -25,7 +25,9 @@ func (s *Server) getRoute(c *call) (*api.RouteStatus, error) {
 	if err != nil {
 		return nil, err
 	}
-	return routeStatus(c.view, r), nil
+	status := routeStatus(c.view, r)
+	status.Unguarded = unguarded(c.view, r)
+	return status, nil
 }
 
 func (s *Server) putRoute(c *call, r *api.Route) (*api.Route, error) {
@@ -33,6 +35,12 @@ func (s *Server) putRoute(c *call, r *api.Route) (*api.Route, error) {
 		return nil, err
 	}
 	onlyRouteSpec(r, c.args.createKey())
+	if err := r.Guard.Validate(); err != nil {
+		return nil, err
+	}
+	if err := s.hashPasswords(c, &api.RoutesRequest{Put: []api.RoutePut{{Route: *r}}}); err != nil { // the copy shares r's guard
+		return nil, err
+	}
 	var revision uint64
 	cur, exists := c.view.Route(c.name)
 	if exists {
@@ -42,7 +50,8 @@ func (s *Server) putRoute(c *call, r *api.Route) (*api.Route, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.cfg.Cluster.PutRoute(c.ctx, r, ifMatch)
+	out, err := s.cfg.Cluster.PutRoute(c.ctx, r, ifMatch)
+	return out.Redacted(), err
 }
 
 func (s *Server) deleteRoute(c *call) error {
@@ -65,8 +74,19 @@ func (s *Server) changeRoutes(c *call, r *api.RoutesRequest) (list[*api.Route], 
 			key = c.args.createKey()
 		}
 		onlyRouteSpec(&r.Put[i].Route, key)
+		r.Put[i].Route.SetDefaults()
 	}
-	out, err := s.cfg.Cluster.ChangeRoutes(c.ctx, *r)
+	if err := r.Validate(); err != nil {
+		return nil, err
+	}
+	if err := s.hashPasswords(c, r); err != nil {
+		return nil, err
+	}
+	stored, err := s.cfg.Cluster.ChangeRoutes(c.ctx, *r)
+	out := make([]*api.Route, len(stored))
+	for i := range stored {
+		out[i] = stored[i].Redacted()
+	}
 	return list[*api.Route](slices.Values(out)), err
 }
 
@@ -88,7 +108,7 @@ func routeIn(view View, name string) (*api.Route, error) {
 
 // routeStatus returns a route, and which share of its requests each backend gets.
 func routeStatus(view View, r *api.Route) *api.RouteStatus {
-	out := &api.RouteStatus{Route: *r, Effective: make([]api.BackendStatus, len(r.Backends))}
+	out := &api.RouteStatus{Route: *r.Redacted(), Effective: make([]api.BackendStatus, len(r.Backends))}
 	total := 0
 	for i := range r.Backends {
 		b := &r.Backends[i]

@@ -165,6 +165,7 @@ func (e *sse) sendEvent(ev *api.Event, last bool) error {
 		id = uintText(ev.Index)
 	}
 	shown := *ev
+	shown.Route = ev.Route.Redacted()
 	if ev.Token != nil {
 		shown.Token = ev.Token.Redacted()
 	}

@@ -119,7 +119,7 @@ func objectTable() []endpoint {
 		{"GET", "/api/routes", admin, "listRoutes", "All routes, by name, and what becomes of their requests now", block, read((*Server).listRoutes)},
 		{"POST", "/api/routes", admin, "changeRoutes", "Make, change and remove several routes in one step: hosts and paths may change hands", keyParam(), write((*Server).changeRoutes)},
 		{"GET", "/api/routes/{name}", admin, "getRoute", "One route, and what becomes of its requests now", block, read((*Server).getRoute)},
-		{"PUT", "/api/routes/{name}", admin, "putRoute", "Create or change a route", create, write((*Server).putRoute)},
+		{"PUT", "/api/routes/{name}", admin, "putRoute", "Create or change a route", create, ignoringRouteStatus(write((*Server).putRoute))},
 		{"DELETE", "/api/routes/{name}", admin, "deleteRoute", "Remove a route", ifMatch, act((*Server).deleteRoute)},
 	}
 }
