@@ -77,9 +77,12 @@ func (c *call) mayCreate(ref api.Ref) error {
 	}
 }
 
-// visitor returns the client's address, as far as trusted proxies tell it. An IPv6 client counts by its
-// /64, the smallest network that a client is given.
-func (p *Proxy) visitor(r *http.Request) netip.Prefix {
+// visitor returns the network by which a client is counted.
+func (p *Proxy) visitor(r *http.Request) netip.Prefix { return networkOf(p.clientAddr(r)) }
+
+// clientAddr returns the client's address, as far as trusted proxies tell it. The client of a unix socket
+// has the zero address.
+func (p *Proxy) clientAddr(r *http.Request) netip.Addr {
 	hop := peerAddr(r.RemoteAddr)
 	said := strings.Split(strings.Join(r.Header["X-Forwarded-For"], ","), ",")
 	for i := len(said) - 1; i >= 0 && p.isTrusted(hop); i-- {
@@ -88,11 +91,13 @@ func (p *Proxy) visitor(r *http.Request) netip.Prefix {
 		}
 		hop = strings.TrimSpace(said[i])
 	}
-	ip, err := netip.ParseAddr(hop)
-	if err != nil {
-		return netip.Prefix{} // a unix socket: all its clients count as one
-	}
-	ip = ip.Unmap().WithZone("")
+	ip, _ := netip.ParseAddr(hop)
+	return ip.Unmap().WithZone("")
+}
+
+// networkOf returns the network that counts as one client. An IPv6 client counts by its /64, the smallest
+// network that a client is given. All clients without an address count as one.
+func networkOf(ip netip.Addr) netip.Prefix {
 	bits := ip.BitLen()
 	if ip.Is6() {
 		bits = 64

@@ -19,7 +19,8 @@ type failure struct {
 	// text is for the client. It tells nothing of the cluster's inside.
 	text       string
 	retryAfter time.Duration
-	cause      error // for the log
+	realm      string // of a 401
+	cause      error  // for the log
 }
 
 // Error implements error.
@@ -43,6 +44,9 @@ const (
 	textUnknownHost = "There is no service at this address."
 	textNoInstance  = "The service exists, but has no instance of this name."
 	textBadRequest  = "The request could not be understood."
+	textMisspelt    = "This spelling of the path is not accepted here."
+	textPassword    = "This address needs a user name and a password."
+	textForbidden   = "This address is open to some networks only."
 	textMethod      = "This method or protocol is not available here."
 	textSlowClient  = "The request did not arrive in time."
 	textBadGateway  = "The program at this address did not give a valid answer."
@@ -73,6 +77,9 @@ func writePage(w http.ResponseWriter, r *http.Request, f *failure, id, advice st
 	h.Set("X-Content-Type-Options", "nosniff")
 	if f.retryAfter > 0 {
 		h.Set("Retry-After", strconv.Itoa(int((f.retryAfter+time.Second-1)/time.Second)))
+	}
+	if f.realm != "" {
+		h.Set("WWW-Authenticate", `Basic realm="`+quoted(f.realm)+`", charset="UTF-8"`)
 	}
 	if f.status == http.StatusMethodNotAllowed {
 		h.Set("Allow", "GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS")
@@ -139,6 +146,8 @@ func (f *failure) problem() []byte {
 
 var codeByStatus = map[int]api.Code{
 	http.StatusBadRequest:         api.CodeInvalid,
+	http.StatusUnauthorized:       api.CodeUnauthenticated,
+	http.StatusForbidden:          api.CodeForbidden,
 	http.StatusNotFound:           api.CodeNotFound,
 	http.StatusMethodNotAllowed:   api.CodeNotAllowed,
 	http.StatusRequestTimeout:     api.CodeTimeout,
@@ -177,6 +186,10 @@ func grpcStatus(status int) int {
 	switch status {
 	case http.StatusBadRequest:
 		return 13 // internal
+	case http.StatusUnauthorized:
+		return 16 // unauthenticated
+	case http.StatusForbidden:
+		return 7 // permission denied
 	case http.StatusNotFound:
 		return 12 // unimplemented
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:

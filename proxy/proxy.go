@@ -14,7 +14,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/password"
 	"github.com/tenement-fleet/tenement/proxy/front"
+	"github.com/tenement-fleet/tenement/proxy/guard"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 	"github.com/tenement-fleet/tenement/proxy/wake"
@@ -81,6 +83,7 @@ type Proxy struct {
 	creates   *wake.Queue // nil: requests create no instances
 	created   creations
 	pauses    *wake.Queue // of paused routes, by name
+	passwords *guard.Checker
 	local     http.Handler
 	log       *slog.Logger
 	now       func() time.Time
@@ -128,6 +131,7 @@ func New(cfg Config) (*Proxy, error) {
 		trusted:  cfg.TrustedProxies, allowance: cfg.QueueAllowance,
 		upstream: cfg.Upstream, peers: cfg.Peers,
 		pauseLimit: cfg.PauseLimit,
+		passwords:  guard.NewChecker(password.Matches),
 		pauses:     wake.New(wake.Config{Start: resumed(cfg.Router), PerInstance: cfg.QueuePerInstance, Total: cfg.QueueTotal}),
 		wakes:      wake.New(wake.Config{Start: wakeClosed(cfg.Router, cfg.Waker), PerInstance: cfg.QueuePerInstance, Total: cfg.QueueTotal}),
 	}
@@ -187,13 +191,10 @@ func (p *Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		// another proxy may have gone by the length. So this connection takes no more requests.
 		w.Header().Set("Connection", "close")
 	}
-	m := p.router.Match(r.Host, r.URL.Path)
-	if m.Kind == route.Routed {
-		var err error
-		if m, err = p.awaitRoute(r, m); err != nil {
-			p.fail(w, r, err)
-			return
-		}
+	m, err := p.awaitRoute(r)
+	if err != nil {
+		p.fail(w, r, err)
+		return
 	}
 	switch m.Kind {
 	case route.Local:

@@ -17,11 +17,13 @@ const DefaultPauseLimit = 30 * time.Second
 // retryMaintenance is the Retry-After of a route under maintenance.
 const retryMaintenance = time.Minute
 
-// awaitRoute waits while the request's route is paused, and returns where the request goes then. The
-// error is a *failure, for instance of a route under maintenance, or errClientGone.
-func (p *Proxy) awaitRoute(r *http.Request, m route.Match) (route.Match, error) {
+// awaitRoute returns where a request goes. It waits while the request's route is paused. A guard judges
+// the request before the pause and after it. The error is a *failure, for instance of a route under
+// maintenance, or errClientGone.
+func (p *Proxy) awaitRoute(r *http.Request) (route.Match, error) {
 	var until time.Time
-	for m.Kind == route.Routed {
+	m, err := p.match(r)
+	for err == nil && m.Kind == route.Routed {
 		spec := m.Route.Spec()
 		switch spec.Mode {
 		case api.RouteMaintenance:
@@ -37,12 +39,12 @@ func (p *Proxy) awaitRoute(r *http.Request, m route.Match) (route.Match, error) 
 			if err := p.pause(r.Context(), spec.Name, time.Until(until)); err != nil {
 				return m, err
 			}
-			m = p.router.Match(r.Host, r.URL.Path)
+			m, err = p.match(r)
 		default:
 			return m, nil
 		}
 	}
-	return m, nil
+	return m, err
 }
 
 // pause holds a request while its route is paused.
@@ -105,7 +107,7 @@ func (c *call) rematch() (bool, error) {
 	default:
 		return false, nil
 	}
-	m, err := c.p.awaitRoute(c.r, c.p.router.Match(c.r.Host, c.r.URL.Path))
+	m, err := c.p.awaitRoute(c.r)
 	if err != nil || m.Kind != route.Routed {
 		return false, err
 	}

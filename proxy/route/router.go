@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/proxy/guard"
 )
 
 // Config says what a Router's host names are.
@@ -57,7 +58,8 @@ type Router struct {
 	mu      sync.Mutex // guards every change
 	drains  map[*Target]chan struct{}
 	awaited map[api.Ref]chan struct{}
-	routes  map[string]*Route // stored ones, by name
+	routes  map[string]*Route  // stored ones, by name
+	covers  map[string]*covers // by the name of the service, which need not exist
 }
 
 // New returns an empty Router. It fails if the domain or a custom route is impossible.
@@ -144,11 +146,12 @@ const (
 	Direct               // one instance, named by the host
 	Weighted             // a service: any of its instances, by weight
 	Routed               // a stored route: any of its backends, by weight
+	Misspelt             // nothing: a program might read the path as a guarded one
 )
 
 // String returns the kind's name.
 func (k Kind) String() string {
-	return [...]string{"unknown", "local", "direct", "weighted", "routed"}[k]
+	return [...]string{"unknown", "local", "direct", "weighted", "routed", "misspelt"}[k]
 }
 
 // Match is where a request goes.
@@ -158,10 +161,12 @@ type Match struct {
 	Target  *Target  // for Direct; nil when the service has no such instance
 	ID      string   // for Direct: a valid instance id
 	Route   *Route   // for Routed
+	// Guard must let the request in first; nil if everybody may come in.
+	Guard *guard.Guard
 }
 
 // Match finds where a request for a host and path goes. It never allocates for a
-// lower-case host.
+// lower-case host without guarded paths.
 func (r *Router) Match(host, path string) Match {
 	h, err := ParseHost(host)
 	if err != nil {
@@ -171,8 +176,8 @@ func (r *Router) Match(host, path string) Match {
 	if own && reservedPath(path) || !own && (h.IP || h.Name == "localhost") {
 		return Match{Kind: Local}
 	}
-	if rt := r.stored(h.Name, path); rt != nil && (!r.names[h.Name] || !reservedPath(path)) {
-		return Match{Kind: Routed, Route: rt}
+	if rt, misspelt := r.stored(h.Name, path); (rt != nil || misspelt) && (!r.names[h.Name] || !reservedPath(path)) {
+		return routed(rt, misspelt)
 	}
 	if own {
 		return r.matchDomain(path)
@@ -186,14 +191,14 @@ func (r *Router) Match(host, path string) Match {
 	}
 	if len(r.subdomain) > 0 {
 		if name, ok := r.subdomain[sub]; ok {
-			return r.weighted(name)
+			return r.weighted(name, path)
 		}
 	}
 	id, name, direct := strings.Cut(sub, ".")
 	if !direct {
-		return r.weighted(sub)
+		return r.weighted(sub, path)
 	}
-	return r.direct(name, id)
+	return r.direct(name, id, path)
 }
 
 // Knows reports whether a host leads to something that exists, so that a certificate for it makes sense. An
@@ -212,16 +217,16 @@ func (r *Router) Knows(host string) bool {
 
 // matchDomain finds where a path of the domain goes. The path is not one of the node's own.
 func (r *Router) matchDomain(path string) Match {
-	if rt := r.stored("", path); rt != nil {
-		return Match{Kind: Routed, Route: rt}
+	if rt, misspelt := r.stored("", path); rt != nil || misspelt {
+		return routed(rt, misspelt)
 	}
 	if r.pathDepth > 0 {
 		if name, ok := r.matchPath(path); ok {
-			return r.weighted(name)
+			return r.weighted(name, path)
 		}
 	}
 	if r.fallback != "" {
-		return r.weighted(r.fallback)
+		return r.weighted(r.fallback, path)
 	}
 	return Match{Kind: Local}
 }
@@ -262,15 +267,18 @@ func (r *Router) Service(name string) (*Service, bool) {
 	return s, true
 }
 
-func (r *Router) weighted(name string) Match {
+func (r *Router) weighted(name, path string) Match {
 	s, ok := r.Service(name)
 	if !ok {
 		return Match{}
 	}
+	if c := s.covers.Load(); c != nil {
+		return c.guard(Match{Kind: Weighted, Service: s}, path)
+	}
 	return Match{Kind: Weighted, Service: s}
 }
 
-func (r *Router) direct(name, id string) Match {
+func (r *Router) direct(name, id, path string) Match {
 	s, ok := r.Service(name)
 	if !ok || !api.ValidName(id) {
 		return Match{}
@@ -278,6 +286,9 @@ func (r *Router) direct(name, id string) Match {
 	t, _ := s.Target(id)
 	if t != nil && t.retired() {
 		t = nil // for users there is none
+	}
+	if c := s.covers.Load(); c != nil {
+		return c.guard(Match{Kind: Direct, Service: s, Target: t, ID: id}, path)
 	}
 	return Match{Kind: Direct, Service: s, Target: t, ID: id}
 }

@@ -15,6 +15,7 @@ type Service struct {
 	router    *Router
 	spec      atomic.Pointer[api.Service] // nil: not declared, or not any more
 	instances atomic.Pointer[node[*Target]]
+	covers    atomic.Pointer[covers] // nil: no guard holds on its default hosts
 
 	// version counts the changes of instances and weights in weighted traffic. The first weighted request
 	// that finds the balancer outdated builds it again.

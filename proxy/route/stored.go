@@ -2,15 +2,18 @@ package route
 
 import (
 	"iter"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/proxy/guard"
 )
 
 // Route is one revision of a stored route. Only what is derived from the existing instances ever changes.
 type Route struct {
 	spec     *api.Route
+	guard    *guard.Guard // nil: everybody may come in
 	router   *Router
 	services []string // that its backends name, each once
 	replaced chan struct{}
@@ -31,8 +34,13 @@ type part struct {
 	version uint64
 }
 
-func newRoute(r *Router, spec *api.Route) *Route {
-	rt := &Route{spec: spec, router: r, replaced: make(chan struct{})}
+// newRoute returns a revision of a route. old is the last revision, or nil.
+func newRoute(r *Router, spec *api.Route, old *Route) *Route {
+	var was *guard.Guard
+	if old != nil {
+		was = old.guard
+	}
+	rt := &Route{spec: spec, guard: guard.New(spec, was), router: r, replaced: make(chan struct{})}
 	seen := make(map[string]bool)
 	for i := range spec.Backends {
 		if name := spec.Backends[i].Service; !seen[name] {
@@ -152,6 +160,8 @@ type hostRoutes struct {
 	all   *Route // for the path /
 	paths *node[*pathRoute]
 	depth int // no path has more segments
+
+	guarded guardedPaths
 }
 
 type pathRoute struct {
@@ -178,12 +188,22 @@ func (h *hostRoutes) match(hash hasher, path string) *Route {
 	return best
 }
 
-// stored returns the stored route for a host and path; nil when there is none.
-func (r *Router) stored(host, path string) *Route {
-	if h, ok := r.hosts.Load().get(r.hasher(host), host); ok {
-		return h.match(r.hasher, path)
+// stored returns the stored route for a host and path; nil when there is none. It refuses a misspelt
+// path only where the path chooses between a guard and something else.
+func (r *Router) stored(host, path string) (rt *Route, misspelt bool) {
+	h, ok := r.hosts.Load().get(r.hasher(host), host)
+	if !ok {
+		return nil, false
 	}
-	return nil
+	return h.match(r.hasher, path), len(h.guarded) > 0 && h.paths != nil && h.guarded.misspelt(path)
+}
+
+// routed returns the match for what stored has found.
+func routed(rt *Route, misspelt bool) Match {
+	if misspelt {
+		return Match{Kind: Misspelt}
+	}
+	return Match{Kind: Routed, Route: rt, Guard: rt.guard}
 }
 
 // PutRoute adds or changes a route. Of two routes for the same host and path the later one counts.
@@ -213,14 +233,17 @@ func (r *Router) ChangeRoutes(put []*api.Route, remove []string) {
 	}
 	next := make([]*Route, len(put))
 	for i, spec := range put {
-		next[i] = newRoute(r, spec)
-		if old := take(spec.Name); old != nil {
+		old := take(spec.Name)
+		if next[i] = newRoute(r, spec, old); old != nil {
 			next[i].cursor.Store(old.cursor.Load())
 		}
 	}
 	for _, rt := range next {
 		r.routes[rt.spec.Name] = rt
 		hosts = r.with(hosts, rt)
+	}
+	if slices.ContainsFunc(slices.Concat(next, replaced), func(rt *Route) bool { return rt.guard != nil }) {
+		r.cover()
 	}
 	r.hosts.Store(hosts)
 	for _, old := range replaced {
@@ -240,11 +263,12 @@ func (r *Router) ResetRoutes(routes iter.Seq[*api.Route]) {
 		if ok && rt.spec == spec {
 			delete(old, spec.Name)
 		} else {
-			rt = newRoute(r, spec)
+			rt = newRoute(r, spec, rt)
 		}
 		r.routes[spec.Name] = rt
 		hosts = r.with(hosts, rt)
 	}
+	r.cover()
 	r.hosts.Store(hosts)
 	for _, rt := range old {
 		close(rt.replaced)
@@ -266,6 +290,7 @@ func (r *Router) with(hosts *node[*hostRoutes], rt *Route) *node[*hostRoutes] {
 		if have, ok := hosts.get(r.hasher(name), name); ok {
 			h = *have
 		}
+		h.guarded = append(slices.Clip(h.guarded), rt.guardedPaths()...)
 		for _, path := range rt.spec.EffectivePaths() {
 			if path == "/" {
 				h.all = rt
@@ -287,6 +312,9 @@ func (r *Router) without(hosts *node[*hostRoutes], rt *Route) *node[*hostRoutes]
 			continue
 		}
 		h := *have
+		if rt.guard != nil {
+			h.guarded = slices.DeleteFunc(slices.Clone(h.guarded), func(g guardedPath) bool { return g.guard == rt.guard })
+		}
 		for _, path := range rt.spec.EffectivePaths() {
 			if path == "/" && h.all == rt {
 				h.all = nil

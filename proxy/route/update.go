@@ -66,7 +66,7 @@ func (r *Router) Reset(services iter.Seq[*api.Service], instances iter.Seq[*api.
 		s, ok := next[name]
 		if !ok {
 			if s, ok = old.get(r.hasher(name), name); !ok {
-				s = &Service{name: name, router: r}
+				s = r.newService(name)
 			}
 			next[name] = s
 		}
@@ -156,7 +156,7 @@ func (r *Router) service(name string) *Service {
 	root := r.services.Load()
 	s, ok := root.get(r.hasher(name), name)
 	if !ok {
-		s = &Service{name: name, router: r}
+		s = r.newService(name)
 		r.services.Store(root.with(r.hasher, s))
 		r.made.Add(1)
 	}
