@@ -55,28 +55,33 @@ func (a *app) readVariables(ctx context.Context, words []string, file string) (e
 	return env, append(secret, asked...), nil
 }
 
-// readSecret asks for a value on the terminal without showing it. Without a terminal it reads all of
-// standard input but the last line end.
+// readSecret returns the value of a secret variable, which must not be empty.
 func (a *app) readSecret(ctx context.Context, name string) (string, error) {
+	value, err := a.readHidden(ctx, "Value of "+cleanText(name))
+	if err != nil {
+		return "", fmt.Errorf("read the value of %s: %w", name, err)
+	}
+	if value == "" {
+		return "", fmt.Errorf("got no value for %s; %[1]s= sets an empty one", name)
+	}
+	return value, nil
+}
+
+// readHidden asks for a value on the terminal without showing it. Without a terminal it reads all of
+// standard input but the last line end.
+func (a *app) readHidden(ctx context.Context, prompt string) (string, error) {
 	read := func() ([]byte, error) { return readBounded(a.stdin) }
 	if tty, ok := a.stdin.(*os.File); ok && a.screen.in {
 		fd := int(tty.Fd())
 		if state, err := term.GetState(fd); err == nil {
 			defer func() { _ = term.Restore(fd, state) }() // Ctrl-C would leave the echo off
 		}
-		fmt.Fprintf(a.stderr, "Value of %s (one line, not shown): ", cleanText(name))
+		fmt.Fprintf(a.stderr, "%s (one line, not shown): ", prompt)
 		defer a.note("")
 		read = func() ([]byte, error) { return term.ReadPassword(fd) }
 	}
 	b, err := interruptible(ctx, read)
-	if err != nil {
-		return "", fmt.Errorf("read the value of %s: %w", name, err)
-	}
-	value := strings.TrimSuffix(strings.TrimSuffix(typed.Decode(b), "\n"), "\r")
-	if value == "" {
-		return "", fmt.Errorf("got no value for %s; %[1]s= sets an empty one", name)
-	}
-	return value, nil
+	return strings.TrimSuffix(strings.TrimSuffix(typed.Decode(b), "\n"), "\r"), err
 }
 
 func readBounded(r io.Reader) ([]byte, error) {

@@ -43,6 +43,17 @@ func (f *fakeServer) retire(fleet *api.Fleet, now bool) {
 	}
 }
 
+// storeRoute gives a status its route, as a server shows it.
+func storeRoute(status *api.RouteStatus, r *api.Route) {
+	*r, status.Unguarded = *r.Redacted(), nil
+	if r.Guard.Empty() {
+		r.Guard = nil
+	} else if r.Guard.OpenDefaultHosts {
+		status.Unguarded = []string{"the default hosts of " + r.Name + "'s backends are open"}
+	}
+	status.Route = *r
+}
+
 func (f *fakeServer) routeRoutes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /api/routes", func(w http.ResponseWriter, _ *http.Request) { answer(w, append([]*api.RouteStatus{}, f.routes...)) })
 	mux.HandleFunc("POST /api/routes", func(w http.ResponseWriter, r *http.Request) {
@@ -53,7 +64,7 @@ func (f *fakeServer) routeRoutes(mux *http.ServeMux) {
 			next := &req.Put[i].Route
 			for _, have := range f.routes {
 				if have.Name == next.Name && have.Revision == *req.Put[i].IfMatch {
-					have.Route = *next
+					storeRoute(have, next)
 					out = append(out, next)
 				}
 			}
@@ -71,7 +82,8 @@ func (f *fakeServer) routeRoutes(mux *http.ServeMux) {
 				refuse(w, &api.Error{Code: api.CodeInvalid, Message: errs.Error(), Fields: errs})
 				return
 			}
-			status := &api.RouteStatus{Route: route}
+			status := &api.RouteStatus{}
+			storeRoute(status, &route)
 			for _, b := range route.Backends {
 				s := api.BackendStatus{Backend: b, Share: float64(b.EffectiveWeight())}
 				if b.Service == "gone" {

@@ -22,7 +22,8 @@ func (a *app) routesCommand() *cobra.Command {
 		Long: `A route sends the requests for its hosts and paths to its backends, by weight.
 Routes take precedence over the default hosts of services and instances. The
 mode 'pause' holds requests until the mode changes. The mode 'maintenance'
-answers with 503 and a message.
+answers with 503 and a message. A route can ask for a password, and can allow
+some addresses only.
 
 'ten route' is another command: it moves one service's traffic between
 instances.`,
@@ -41,6 +42,7 @@ func routesTable(routes []*api.RouteStatus) *table {
 		{title: "HOSTS", min: 12},
 		{title: "PATHS", min: 6, optional: true, drop: 2},
 		{title: "MODE", color: modeColor},
+		{title: "GUARD", optional: true},
 		{title: "BACKENDS", min: 10, drop: 1},
 	}}
 	for _, r := range routes {
@@ -49,7 +51,7 @@ func routesTable(routes []*api.RouteStatus) *table {
 			backends = append(backends, r.Effective[i].String()+" "+percent(r.Effective[i].Share))
 		}
 		hosts := cmp.Or(strings.Join(r.Hosts, ", "), "(the domain)")
-		t.rows = append(t.rows, []string{r.Name, hosts, strings.Join(r.Paths, ", "), string(r.Mode), strings.Join(backends, ", ")})
+		t.rows = append(t.rows, []string{r.Name, hosts, strings.Join(r.Paths, ", "), string(r.Mode), guardWord(r.Guard), strings.Join(backends, ", ")})
 	}
 	return t
 }
@@ -92,7 +94,9 @@ func (a *app) showRoute(r *api.RouteStatus) error {
 		{"paths", strings.Join(r.EffectivePaths(), ", ")},
 		{"mode", string(r.Mode)},
 		{"message", r.Message},
+		{"guard", guardText(r.Guard)},
 	}
+	defer a.warnUnguarded(r)
 	if err := a.printPairs(8, lines); err != nil || len(r.Effective) == 0 {
 		return err
 	}
@@ -121,6 +125,7 @@ type routeFlags struct {
 
 func (a *app) routesSetCommand() *cobra.Command {
 	var o routeFlags
+	var guard guardFlags
 	cmd := &cobra.Command{
 		Use: "set NAME", Short: "Make or change a route",
 		Long: `Makes a route, or changes the settings that the flags name. New backends replace
@@ -130,16 +135,35 @@ A backend is an instance (SERVICE:ID), a whole service with its own weights
 (SERVICE), or a fleet (--fleet SERVICE:NAME). Append =WEIGHT to set its share,
 from 0 to the default of 100. A backend need not exist yet. A route without
 hosts applies to the servers' own domain. The command returns once the answering
-server uses the route.`,
+server uses the route.
+
+--allow and --user give the route a guard. With both, a visitor needs an allowed
+address and a password. The password comes from a prompt, standard input or
+--password-file. The guard also holds on the default hosts of the backends. The
+command warns of other ways to the backends.`,
 		Example: "  ten routes set shop --host shop.example.com \\\n    --backend web:v1=90 --backend web:v2=10\n" +
 			"  ten routes set shop --mode maintenance --message 'Back at 10.'\n" +
-			"  ten routes set docs --path /docs --fleet docs:all",
+			"  ten routes set docs --path /docs --fleet docs:all\n" +
+			"  ten routes set staging --user alice --allow 203.0.113.0/24",
 		Args:              between(1, 1),
 		ValidArgsFunction: complete(1, a.routeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.changeRoute(cmd, args[0], func(r *api.Route) error { return o.apply(cmd.Flags().Changed, r) })
+			given := cmd.Flags().Changed
+			if err := guard.check(given); err != nil {
+				return refused(cmd, err)
+			}
+			if err := a.readPasswords(cmd.Context(), &guard); err != nil {
+				return refused(cmd, err)
+			}
+			return a.changeRoute(cmd, args[0], func(r *api.Route) error { return cmp.Or(o.apply(given, r), guard.apply(given, r)) })
 		},
 	}
+	o.add(a, cmd)
+	guard.add(cmd)
+	return cmd
+}
+
+func (o *routeFlags) add(a *app, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&o.hosts, "host", nil, "whole DNS `name`; '' for none")
 	f.StringSliceVar(&o.paths, "path", nil, "`prefix` of whole segments; '' for all")
@@ -150,7 +174,6 @@ server uses the route.`,
 	must(cmd.RegisterFlagCompletionFunc("mode", cobra.FixedCompletions([]string{"live", "pause", "maintenance"}, noFiles)))
 	must(cmd.RegisterFlagCompletionFunc("backend", completeFlag(a.serviceNames, a.instanceNames)))
 	must(cmd.RegisterFlagCompletionFunc("fleet", completeFlag(a.fleetNames)))
-	return cmd
 }
 
 // apply changes what the given flags name.
@@ -218,7 +241,8 @@ func (a *app) routesSwapCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "swap NAME OTHER", Short: "Give two routes each other's hosts and paths", Args: between(2, 2),
 		Long: `Swaps the hosts and paths of two routes in one step, so that every request finds
-one of them. Each route keeps its backends and its mode.`,
+one of them. Each route keeps its backends and its mode. A guard stays with its
+hosts and paths.`,
 		Example:           "  ten routes swap shop shop-next",
 		ValidArgsFunction: complete(2, a.routeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -226,12 +250,16 @@ one of them. Each route keeps its backends and its mode.`,
 				return refused(cmd, &api.FieldError{Field: "OTHER", Got: args[1], Want: "another route than NAME"})
 			}
 			var out []*api.Route
+			var guarded []*api.RouteStatus
 			err := a.call(cmd.Context(), "changing "+args[0], answerTime, func(ctx context.Context, c *client.Client) error {
-				return unlessStale(func() (err error) {
+				err := unlessStale(func() (err error) {
 					out, err = swapRoutes(ctx, c, args[0], args[1])
 					return err
 				})
+				guarded = guardedNow(ctx, c, out)
+				return err
 			})
+			defer a.warnUnguarded(guarded...)
 			switch {
 			case err != nil:
 				return lookUp(err, seeRoutes)
@@ -240,6 +268,9 @@ one of them. Each route keeps its backends and its mode.`,
 			}
 			for _, r := range out {
 				if err := a.printf("%s is for %s now\n", cleanText(r.Name), cleanText(strings.Join(slices.Concat(r.Hosts, r.Paths), ", "))); err != nil {
+					return err
+				}
+				if err := a.printGuard(&api.RouteStatus{Route: *r}, false); err != nil {
 					return err
 				}
 			}
@@ -257,8 +288,7 @@ func swapRoutes(ctx context.Context, c *client.Client, name, other string) ([]*a
 	if err != nil {
 		return nil, err
 	}
-	one.Hosts, one.Paths, two.Hosts, two.Paths = two.Hosts, two.Paths, one.Hosts, one.Paths
-	return c.ChangeRoutes(ctx, api.RoutesRequest{Put: []api.RoutePut{{Route: one.Route, IfMatch: &one.Revision}, {Route: two.Route, IfMatch: &two.Revision}}})
+	return c.ChangeRoutes(ctx, api.RoutesRequest{Put: []api.RoutePut{takesOver(&one.Route, &two.Route), takesOver(&two.Route, &one.Route)}})
 }
 
 // unlessStale makes a change again when somebody else was faster, a few times at most.
@@ -278,6 +308,7 @@ func (a *app) changeRoute(cmd *cobra.Command, name string, change func(*api.Rout
 		return refused(cmd, &api.FieldError{Field: "NAME", Got: name, Want: "1 to 63 of a-z 0-9 _ -, the first a letter or digit"})
 	}
 	var out *api.RouteStatus
+	hadGuard := false
 	err := a.call(cmd.Context(), "changing "+name, answerTime, func(ctx context.Context, c *client.Client) error {
 		return unlessStale(func() error {
 			r, err := c.StoredRoute(ctx, name)
@@ -288,6 +319,7 @@ func (a *app) changeRoute(cmd *cobra.Command, name string, change func(*api.Rout
 				return err
 			}
 			revision := r.Revision
+			hadGuard = r.Guard != nil
 			if err := change(&r.Route); err != nil {
 				return refused(cmd, err)
 			}
@@ -305,12 +337,18 @@ func (a *app) changeRoute(cmd *cobra.Command, name string, change func(*api.Rout
 			a.note("%s gets nothing yet: %s", cleanText(e.String()), cleanText(e.Reason))
 		}
 	}
-	return a.printResult(out, "%s is %s", out.Name, modeText(out))
+	if err := a.printResult(out, "%s is %s", out.Name, modeText(out)); err != nil {
+		return err
+	}
+	return a.printGuard(out, hadGuard)
 }
 
 // routeHint adds to an error about a missing field which flag sets that.
 func routeHint(err error) error {
 	e, ok := errors.AsType[*api.Error](err)
+	if ok && len(e.Fields) > 0 && e.Fields[0].Field == "guard" {
+		return &hintError{err: err, hint: "the server is too old for guards: upgrade every server first"}
+	}
 	if !ok || len(e.Fields) == 0 || e.Fields[0].Got != "" {
 		return err
 	}
