@@ -136,8 +136,10 @@ func (r *exampleRun) modules() {
 			name, source := moduleName(page.dir, d.Name()), filepath.Join(page.dir, d.Name())
 			r.copy(source)
 			call := fmt.Sprintf("module %q {\n  source = \"./%s\"\n", name, filepath.ToSlash(source))
-			if strings.Contains(r.example(page.dir, d.Name(), page.files[0]), `variable "api_key"`) {
-				call += "  api_key = var.api_key\n"
+			for _, secret := range []string{"api_key", "staging_password"} {
+				if strings.Contains(r.example(page.dir, d.Name(), page.files[0]), `variable "`+secret+`"`) {
+					call += "  " + secret + " = var.api_key\n"
+				}
 			}
 			if page.dir == "resources" {
 				resources = append(resources, "module."+name)

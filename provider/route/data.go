@@ -9,6 +9,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/provider/internal/data"
+	"github.com/tenement-fleet/tenement/provider/internal/managed"
 )
 
 // DataModel is the data source ten_route.
@@ -16,6 +17,7 @@ type DataModel struct {
 	Spec
 	Source    types.String `tfsdk:"source"`
 	Effective []Effective  `tfsdk:"effective"`
+	Unguarded types.List   `tfsdk:"unguarded"`
 }
 
 // Effective is a backend and what it gets now.
@@ -30,8 +32,12 @@ type Effective struct {
 
 // NewData returns the data source.
 func NewData() datasource.DataSource {
-	all := data.Computed(resourceSchema().Attributes, []string{"name"}, []string{"timeouts"})
+	all := data.Computed(resourceSchema().Attributes, []string{"name"}, []string{"passwords_wo", "passwords_wo_version", "timeouts"})
 	all["source"] = data.Text("Who declared it: `api` (Terraform is one of those).")
+	all["unguarded"] = schema.ListAttribute{
+		Computed: true, ElementType: types.StringType,
+		MarkdownDescription: "The ways to the backends that `allow` and the passwords do not cover, and how to close each; null when there is none.",
+	}
 	all["effective"] = schema.ListNestedAttribute{
 		Computed: true, MarkdownDescription: "What each of the backends gets, in their order.",
 		NestedObject: schema.NestedAttributeObject{Attributes: map[string]schema.Attribute{
@@ -52,6 +58,7 @@ func NewData() datasource.DataSource {
 				return err
 			}
 			m.Source, m.Effective = types.StringValue(string(r.Source)), []Effective{}
+			m.Unguarded = managed.TextList(types.ListNull(types.StringType), r.Unguarded)
 			for i := range r.Effective {
 				e := &r.Effective[i]
 				m.Effective = append(m.Effective, Effective{

@@ -21,12 +21,15 @@ type Spec struct {
 	Backends types.List   `tfsdk:"backends"`
 	Mode     types.String `tfsdk:"mode"`
 	Message  types.String `tfsdk:"message"`
+	GuardSpec
 }
 
 // Model is a ten_route.
 type Model struct {
 	Spec
-	Timeouts timeouts.Value `tfsdk:"timeouts"`
+	PasswordsWO        types.Map      `tfsdk:"passwords_wo"`
+	PasswordsWOVersion types.Int64    `tfsdk:"passwords_wo_version"`
+	Timeouts           timeouts.Value `tfsdk:"timeouts"`
 }
 
 type backend struct {
@@ -48,7 +51,7 @@ func (m *Spec) Expand(ctx context.Context) (*api.Route, diag.Diagnostics) {
 	all, diags := backends(ctx, m.Backends)
 	r := &api.Route{
 		Name: m.Name.ValueString(), Hosts: managed.Texts(m.Hosts), Paths: managed.Texts(m.Paths),
-		Mode: managed.TextOr(m.Mode, api.RouteLive), Message: m.Message.ValueString(), Source: api.SourceAPI,
+		Mode: managed.TextOr(m.Mode, api.RouteLive), Message: m.Message.ValueString(), Guard: m.expand(), Source: api.SourceAPI,
 	}
 	for _, b := range all {
 		weight := managed.IntOr(b.Weight, api.DefaultWeight)
@@ -80,6 +83,7 @@ func backends(ctx context.Context, v types.List) ([]backend, diag.Diagnostics) {
 func (m *Spec) Flatten(ctx context.Context, r *api.Route) diag.Diagnostics {
 	m.Name, m.Mode, m.Message = types.StringValue(r.Name), types.StringValue(string(r.Mode)), managed.Text(m.Message, r.Message)
 	m.Hosts, m.Paths = managed.TextList(m.Hosts, r.Hosts), managed.TextList(m.Paths, r.Paths)
+	m.flatten(r.Guard)
 	was, diags := backends(ctx, m.Backends)
 	if len(r.Backends) == 0 && (m.Backends.IsNull() || m.Backends.IsUnknown() || len(was) > 0) {
 		m.Backends = types.ListNull(backendType)

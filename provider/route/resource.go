@@ -55,11 +55,11 @@ func kind() *managed.Kind[Model, api.Route, *Model] {
 		Delete: func(ctx context.Context, c *client.Client, r *api.Route, ifMatch *uint64) error {
 			return remote.DeleteRoute(ctx, c, r.Name, ifMatch)
 		},
-		Validate: (*api.Route).Validate,
+		Validate: validate, Check: check, Secrets: secrets,
 		Revision: func(r *api.Route) uint64 { return r.Revision },
 		Created:  func(r *api.Route) time.Time { return r.CreatedAt },
 		Same: func(a, b *api.Route) bool {
-			x, y := *a, *b
+			x, y := *a.Redacted(), *b.Redacted()
 			x.Source, y.Source = "", ""
 			return x.Equal(&y)
 		},
@@ -77,8 +77,9 @@ func kind() *managed.Kind[Model, api.Route, *Model] {
 	}
 }
 
-// plan warns if another route has the same host and path, and keeps them.
+// plan plans the users. It warns if another route has the same host and path, and keeps them.
 func plan(ctx context.Context, p managed.Planning[Model]) {
+	planUsers(ctx, p)
 	if !p.Remote.Known() {
 		return
 	}
@@ -137,8 +138,9 @@ func known(ctx context.Context, v types.List) bool {
 func resourceSchema() schema.Schema {
 	return schema.Schema{
 		MarkdownDescription: "Sends the requests for its hosts and paths to instances, fleets or whole services, by weight. It comes before the hosts that " +
-			"services and instances have by themselves. What each backend gets at the moment is told by the data source of the same name. Another `name` renames it in place.",
-		Attributes: map[string]schema.Attribute{
+			"services and instances have by themselves. What each backend gets at the moment is told by the data source of the same name. Another `name` renames it in place. " +
+			"`allow` and `passwords_wo` keep strangers out. The data source's `unguarded` lists other ways to the backends.",
+		Attributes: withGuard(map[string]schema.Attribute{
 			"name": schema.StringAttribute{Required: true, MarkdownDescription: "The route's name: 1 to 63 of `a-z 0-9 _ -`."},
 			"hosts": schema.ListAttribute{
 				Optional: true, ElementType: types.StringType,
@@ -166,6 +168,6 @@ func resourceSchema() schema.Schema {
 			},
 			"message":  schema.StringAttribute{Optional: true, MarkdownDescription: "What clients read while the mode is `maintenance`."},
 			"timeouts": managed.TimeoutsAttribute(),
-		},
+		}),
 	}
 }

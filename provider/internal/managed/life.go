@@ -111,11 +111,19 @@ func (r *Resource[M, O, P]) Update(ctx context.Context, req resource.UpdateReque
 	summary := "Cannot update " + r.name(want)
 	known := revision(ctx, req.Private, &resp.Diagnostics)
 	s := Secrets[O]{Config: req.Config, Plan: req.Plan, State: req.State, To: want}
+	from := r.formerKey(ctx, req.State, want, &resp.Diagnostics)
 	if r.kind.Secrets != nil {
+		key := from
+		if key == nil {
+			key = r.kind.KeyOf(want)
+		}
 		var err error
-		s.Current, err = r.kind.Get(ctx, c, r.kind.KeyOf(want))
-		if err == nil && known != nil && r.kind.Revision(s.Current) < *known { // this server lags
-			s.Current, err = r.kind.Get(client.Consistent(ctx), c, r.kind.KeyOf(want))
+		s.Current, err = r.kind.Get(ctx, c, key)
+		if from != nil && IsCode(err, api.CodeNotFound) { // the rename creates it then
+			s.Current, err = nil, nil
+		}
+		if s.Current != nil && known != nil && r.kind.Revision(s.Current) < *known { // this server lags
+			s.Current, err = r.kind.Get(client.Consistent(ctx), c, key)
 		}
 		if IsCode(err, api.CodeNotFound) {
 			err = errRemoved
@@ -128,7 +136,7 @@ func (r *Resource[M, O, P]) Update(ctx context.Context, req resource.UpdateReque
 	if !r.secrets(ctx, s, &resp.Diagnostics) {
 		return
 	}
-	got, err := r.put(ctx, c, r.formerKey(ctx, req.State, want, &resp.Diagnostics), want, known)
+	got, err := r.put(ctx, c, from, want, known)
 	if err != nil {
 		r.remote.Report(ctx, &resp.Diagnostics, r.kind.Schema, summary, err)
 		return

@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -130,7 +131,7 @@ func (t *turn) alone(ctx context.Context, c *client.Client) (*api.Route, error) 
 		return c.PutRoute(ctx, t.put, t.ifMatch)
 	}
 	out, err := c.ChangeRoutes(ctx, request([]*turn{t}))
-	if api.CodeOf(err) == api.CodeNotAllowed { // an older server can't change several routes in one step
+	if api.CodeOf(err) == api.CodeNotAllowed && t.put.Guard == nil { // an older server can't change several routes in one step, and knows no guards
 		if err := c.DeleteRoute(ctx, t.from.Name, t.from.IfMatch); err != nil {
 			return nil, err
 		}
@@ -337,8 +338,12 @@ func request(group []*turn) (req api.RoutesRequest) {
 			continue
 		}
 		put := api.RoutePut{Route: *t.put, IfMatch: t.ifMatch}
+		if t.from != nil && t.put.Guard != nil {
+			put.PasswordsFrom = t.from.Name
+		}
 		if i := slices.IndexFunc(req.Delete, func(d api.RouteDelete) bool { return d.Name == t.name }); i >= 0 {
-			put.IfMatch = req.Delete[i].IfMatch // removed and made again is changed
+			put.IfMatch = req.Delete[i].IfMatch                     // removed and made again is changed
+			put.Route.Guard = cmp.Or(put.Route.Guard, &api.Guard{}) // a put without a guard would keep the removed route's
 			req.Delete = slices.Delete(req.Delete, i, i+1)
 		}
 		req.Put = append(req.Put, put)

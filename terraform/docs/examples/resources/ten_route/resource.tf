@@ -29,3 +29,19 @@ resource "ten_route" "billing" {
   mode    = "maintenance"
   message = "Back at noon."
 }
+
+variable "staging_password" {
+  type      = string
+  ephemeral = true
+}
+
+# A visitor needs one of the addresses and the password.
+resource "ten_route" "staging" {
+  name     = "staging"
+  hosts    = ["staging.example.com"]
+  backends = [{ service = ten_service.shop.name, fleet = "staging" }]
+
+  allow                = ["203.0.113.0/24", "2001:db8::/32"]
+  passwords_wo         = { alice = var.staging_password }
+  passwords_wo_version = 1
+}
