@@ -16,8 +16,8 @@ import (
 
 // Config is a program to start and what happens on the way to it. The child
 //
-//  1. becomes the leader of its own process group, resets what signals do and marks every
-//     descriptor close-on-exec,
+//  1. becomes the leader of its own process group, resets what signals do, marks every
+//     descriptor close-on-exec and gives up ten's right to ports below 1024,
 //  2. makes the steps of Setup and enters Dir,
 //  3. leaves Init behind, if there is one,
 //  4. gets its standard streams and back the limits that the Go runtime changed,
@@ -76,7 +76,7 @@ func Start(cfg Config) (Child, error) {
 		return Child{}, fmt.Errorf("open null device: %w", err)
 	}
 	defer null.Close() //nolint:errcheck // nothing was written
-	p := plan{steps: slices.Concat(cfg.lead(), []Step{defaultSignals(), closeAll()}, cfg.Setup, []Step{enter(cfg.Dir)})}
+	p := plan{steps: slices.Concat(cfg.lead(), []Step{defaultSignals(), closeAll(), withoutLowPorts()}, cfg.Setup, []Step{enter(cfg.Dir)})}
 	if cfg.Init != nil {
 		s, e := cfg.Init.spawn(cfg.InitArgs, cfg.InitEnv)
 		p.steps, p.init = append(p.steps, s), e

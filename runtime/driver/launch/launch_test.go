@@ -44,6 +44,8 @@ func TestMain(m *testing.M) {
 		fmt.Fprint(os.Stderr, "err")
 	case "swap":
 		startInherited("print", os.Stderr, os.Stdout)
+	case "start status":
+		startInherited("status", os.Stdout, os.Stderr)
 	case "status":
 		status, err := os.ReadFile("/proc/self/status")
 		fmt.Println(string(status), err)
@@ -300,4 +302,18 @@ func FuzzInterpreter(f *testing.F) {
 			t.Errorf("interpreter = %q", got)
 		}
 	})
+}
+
+func TestLowPortsAreNotInherited(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root to give a capability")
+	}
+	for r, want := range map[string]string{"status": "CapAmb:\t0000000000000400", "start status": "CapAmb:\t0000000000000000"} {
+		cfg := self(r)
+		cmd := exec.CommandContext(t.Context(), cfg.Path, cfg.Args...)
+		cmd.Env, cmd.SysProcAttr = cfg.Env, &syscall.SysProcAttr{AmbientCaps: []uintptr{unix.CAP_NET_BIND_SERVICE}}
+		if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("%s: got %v, want %s in\n%s", r, err, want, out)
+		}
+	}
 }

@@ -206,6 +206,15 @@ func closeAll() Step {
 	return Syscall("mark descriptors close-on-exec", unix.SYS_CLOSE_RANGE, 0, uintptr(^uint32(0)), unix.CLOSE_RANGE_CLOEXEC)
 }
 
+// withoutLowPorts keeps CAP_NET_BIND_SERVICE, which the unit gives to ten, from the program. The program
+// could otherwise take port 443 while ten restarts.
+func withoutLowPorts() Step {
+	if has, _ := unix.PrctlRetInt(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_IS_SET, unix.CAP_NET_BIND_SERVICE, 0, 0); has != 1 {
+		return Step{}
+	}
+	return Syscall("give up low ports", unix.SYS_PRCTL, unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_LOWER, unix.CAP_NET_BIND_SERVICE, 0, 0)
+}
+
 // restoreLimits undoes what the Go runtime did to this process's own limits.
 func restoreLimits() Step {
 	limit, ok := nofile.Original()
