@@ -33,10 +33,7 @@ func (s *Starter) Text() []byte {
 	var b bytes.Buffer
 	b.WriteString("# 'ten config' shows every key; docs/configuration.md has examples.\n")
 	if len(s.Settings) > 0 {
-		header(&b, []string{"settings"})
-		for _, name := range sortedKeys(s.Settings) {
-			fmt.Fprintf(&b, "%s = %s\n", name, literal(s.Settings[name]))
-		}
+		writeSettings(&b, []string{"settings"}, s.Settings)
 	}
 	b.WriteByte('\n')
 	for line := range strings.Lines(s.service()) {
@@ -46,6 +43,18 @@ func (s *Starter) Text() []byte {
 		b.WriteString(line)
 	}
 	return b.Bytes()
+}
+
+// writeSettings writes a table. A value that is a map becomes a table below it.
+func writeSettings(b *bytes.Buffer, path []string, settings map[string]any) {
+	header(b, path)
+	for _, name := range sortedKeys(settings) {
+		if table, ok := settings[name].(map[string]any); ok {
+			defer writeSettings(b, append(path[:len(path):len(path)], name), table) // after this table's keys
+		} else {
+			fmt.Fprintf(b, "%s = %s\n", name, literal(settings[name]))
+		}
+	}
 }
 
 // service returns the tables of the service and its instance.
