@@ -214,7 +214,11 @@ func (s *server) announce() {
 	for _, listener := range []struct{ name, scheme string }{{listenerHTTP, "http"}, {listenerTLS, "https"}} {
 		if d := s.door(listener.name); d != nil {
 			ports = append(ports, portOf(d.Addr().String()))
-			fmt.Fprintf(s.opts.Out, "ten %s is serving %s://%s\n", s.opts.Version, listener.scheme, net.JoinHostPort(s.cfg.Host(), ports[len(ports)-1]))
+			host := net.JoinHostPort(s.cfg.Host(), ports[len(ports)-1])
+			if listener.name == listenerTLS {
+				host = strings.TrimSuffix(host, ":443")
+			}
+			fmt.Fprintf(s.opts.Out, "ten %s is serving %s://%s\n", s.opts.Version, listener.scheme, host)
 		}
 	}
 	addr := s.door(listenerHTTP).Addr()

@@ -9,15 +9,22 @@ import (
 	"syscall"
 )
 
+// GetPrivilege says how a user gets to listen on a port below 1024.
+const GetPrivilege = "serve as root, or by the service of 'sudo ten install', which gives any user CAP_NET_BIND_SERVICE; " +
+	"or choose ports from 1024 on with --port and --tls-port"
+
 // Explain says what to do about the usual reasons why a port can't be listened on. The setting
 // chooses the port.
 func Explain(err error, port int, setting string) error {
 	switch {
+	case errors.Is(err, syscall.EADDRINUSE) && (port == 80 || port == 443):
+		return fmt.Errorf("port %d is in use by %s: stop that; if it is to stay in front, serve without --tls and choose a port with --%s: %w",
+			port, HolderOf(port), strings.ReplaceAll(setting, "_", "-"), err)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("port %d is in use by %s: stop that, or choose a port with --%s, TENEMENT_%s or settings.%s: %w",
 			port, HolderOf(port), strings.ReplaceAll(setting, "_", "-"), strings.ToUpper(setting), setting, err)
 	case errors.Is(err, syscall.EACCES):
-		return fmt.Errorf("port %d needs a privilege that this user lacks: choose one from 1024 on, or give the binary CAP_NET_BIND_SERVICE: %w", port, err)
+		return fmt.Errorf("port %d needs a privilege that this user lacks: %s: %w", port, GetPrivilege, err)
 	}
 	return err
 }
