@@ -8,21 +8,27 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 func (a *app) doctorCommand() *cobra.Command {
 	port := 8080
+	o := surroundings("")
 	cmd := &cobra.Command{
 		Use: "doctor", Short: "Check this machine for 'ten serve'",
 		Long: `Checks the features of this machine that 'ten serve' can use, and says how to
 get the missing ones. Run it as the user that will run the server. It exits with
-1 only if a required feature is missing.`,
-		Example: "  ten doctor\n  ten doctor --port 80 --data-dir /srv/ten",
+1 only if a required feature is missing.
+
+Where the configuration or --tls enables HTTPS, it checks both ports. It also
+looks up whether the domain and the names below it lead to this machine.`,
+		Example: "  ten doctor\n  ten doctor --port 80 --data-dir /srv/ten\n  ten doctor --tls --domain example.com",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var list []api.Capability
 			_ = a.wait("looking at this machine", func() error { // what fails is part of the list
-				list = a.examine(cmd.Context(), port)
+				o.Flags.DataDir, o.Flags.Port = a.dataDir, givenInt(cmd, "port")
+				list = a.examine(cmd.Context(), port, o)
 				return nil
 			})
 			var err error
@@ -39,18 +45,39 @@ get the missing ones. Run it as the user that will run the server. It exits with
 			return err
 		},
 	}
-	cmd.Flags().IntVar(&port, "port", port, "HTTP port to check")
+	cmd.Flags().IntVar(&port, "port", port, "HTTP port to check; with HTTPS the default is the configuration's")
+	cmd.Flags().StringVar(&o.File, "config", "", "configuration `file` (default: that of 'ten serve')")
+	cmd.Flags().BoolVar(&o.Flags.TLS, "tls", false, "check for HTTPS, as for 'ten serve --tls'")
+	cmd.Flags().StringVar(&o.Flags.Domain, "domain", "", "with HTTPS: `domain` to look up (default: the configuration's)")
+	must(cmd.MarkFlagFilename("config", "toml"))
 	return cmd
 }
 
 // examine returns everything that doctor prints.
-func (a *app) examine(ctx context.Context, port int) []api.Capability {
-	list := a.examineMachine(ctx, port)
+func (a *app) examine(ctx context.Context, port int, o config.Options) []api.Capability {
+	tls, err := a.configWithTLS(o)
+	list := a.examineMachine(ctx, port, tls)
+	if err != nil {
+		first, _, _ := strings.Cut(err.Error(), "\n")
+		list = append(list, lacking("configuration", "'ten config' names every mistake; until they are mended, nothing is checked for HTTPS", "%s", first))
+	}
 	if a.hooks.Capabilities != nil {
 		dir, _ := a.dataDirectory() // examineMachine reports its error
 		list = append(list, a.hooks.Capabilities(ctx, dir)...)
 	}
 	return list
+}
+
+// configWithTLS returns the configuration of 'ten serve' if it enables HTTPS, else nil.
+func (a *app) configWithTLS(o config.Options) (*config.Config, error) {
+	if a.hooks.Load == nil {
+		return nil, nil
+	}
+	cfg, err := a.hooks.Load(o)
+	if err != nil || !cfg.TLS.Enabled {
+		return nil, err
+	}
+	return cfg, nil
 }
 
 func (a *app) printCapabilities(list []api.Capability) error {

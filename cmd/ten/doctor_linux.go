@@ -18,6 +18,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/internal/listeners"
+	"github.com/tenement-fleet/tenement/server/config"
 )
 
 const (
@@ -29,8 +30,9 @@ const (
 )
 
 // examineMachine looks at the kernel, the file system and the network.
-func (a *app) examineMachine(ctx context.Context, port int) []api.Capability {
-	list := []api.Capability{checkKernel(), checkCgroups("/sys/fs/cgroup"), a.checkPort(ctx, port), checkInstancePorts("/proc/net")}
+func (a *app) examineMachine(ctx context.Context, port int, tls *config.Config) []api.Capability {
+	list := append([]api.Capability{checkKernel(), checkCgroups("/sys/fs/cgroup")}, a.checkFront(ctx, port, tls)...)
+	list = append(list, checkInstancePorts("/proc/net"))
 	dir, err := a.dataDirectory()
 	if err != nil {
 		list = append(list, needed(lacking("data directory", "name one with --data-dir", "%v", err)))
@@ -161,7 +163,7 @@ func (a *app) checkPort(ctx context.Context, port int) api.Capability {
 	case errors.Is(err, unix.EADDRINUSE):
 		return needed(lacking(name, "stop the program that listens there (ss -ltnp), or serve on another with --port", "in use by another program"))
 	case errors.Is(err, fs.ErrPermission):
-		return needed(lacking(name, "serve as root, give the binary CAP_NET_BIND_SERVICE, or use a port from 1024 up", "this user may not listen there"))
+		return needed(lacking(name, listeners.GetPrivilege, "this user may not listen there"))
 	default:
 		return needed(lacking(name, "serve on another with --port", "%v", err))
 	}
