@@ -56,8 +56,8 @@ func TestPackage(t *testing.T) {
 	want(t, "apt install -y ./tenement_1.0.0_amd64.deb", "Edit "+config)
 	want(t, "zcat /usr/share/man/man1/ten-serve.1.gz", ".TH TEN-SERVE 1")
 	want(t, "bash -c '. /usr/share/bash-completion/completions/ten; complete -p ten'", "__start_ten")
-	// The time-outs are for the emulated processor.
-	sh(t, `sed -i -e 's/^# //' -e '/^workdir/a startup_timeout = 240\nrequest_timeout = 240' `+config)
+	// The time-outs are for the emulated processor. TestManual has HTTPS, with an authority of its own.
+	sh(t, `sed -i -e '/^# \[settings.tls/,+2d' -e 's/^# //' -e '/^workdir/a startup_timeout = 240\nrequest_timeout = 240' `+config)
 	first := start(t)
 	want(t, "! ten uninstall", "apt remove tenement")
 
