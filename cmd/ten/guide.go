@@ -43,15 +43,23 @@ func (a *app) guide(cfg *config.Config, program string) {
 	if dir, err := a.directory(""); err != nil || dir != cfg.DataDir {
 		ten += " --data-dir " + shellWord(near(cfg.DataDir, program))
 	}
+	https := ""
+	if cfg.TLS.Enabled {
+		https = "the certificates, and why one is missing: " + ten + " certs"
+	}
 	for _, line := range [][2]string{
 		{"config", cmp.Or(cfg.File, "none found; 'ten init' writes a tenement.toml")},
 		{"data", cfg.DataDir},
 		{"API", urlOf(cfg, "", "/api/openapi.json")},
 		{"look", "in another terminal: " + ten + " ps"},
 		{"logs", "what the programs print: " + ten + " logs -f"},
+		{"https", https},
 		{"token", "for the API: " + ten + " token-gen"},
 		{"stop", "Ctrl-C stops the programs and ten; SIGTERM leaves the programs running"},
 	} {
+		if line[1] == "" {
+			continue
+		}
 		begin := "  " + line[0] + strings.Repeat(" ", 8-len(line[0]))
 		b.WriteString(wrap(line[1], a.tableWidth(), begin, strings.Repeat(" ", len(begin))) + "\n")
 	}
@@ -123,8 +131,12 @@ func urlOf(cfg *config.Config, host, path string) string {
 	if below != "" {
 		path = "/" + below
 	}
-	if cfg.Port != 80 {
-		host = net.JoinHostPort(host, strconv.Itoa(cfg.Port))
+	scheme, port, usual := "http://", cfg.Port, 80
+	if cfg.TLS.Enabled {
+		scheme, port, usual = "https://", cfg.TLSPort, 443
 	}
-	return "http://" + host + cmp.Or(path, "/")
+	if port != usual {
+		host = net.JoinHostPort(host, strconv.Itoa(port))
+	}
+	return scheme + host + cmp.Or(path, "/")
 }

@@ -63,7 +63,7 @@ func TestPackageFiles(t *testing.T) {
 	}
 
 	// The configuration works as it comes, and with its example switched on.
-	first := strings.NewReplacer("/srv/app", w.dir, "python3", "sh").Replace(files["tenement.toml"])
+	first := strings.NewReplacer("/srv/app", w.dir, "python3", "sh", "# acme_email", "# acme_directory = \""+fakeAuthority+"\"\n# acme_email").Replace(files["tenement.toml"])
 	for instances, text := range []string{first, regexp.MustCompile(`(?m)^# `).ReplaceAllString(first, "")} {
 		file := filepath.Join(w.dir, "tenement.toml")
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -23,6 +23,7 @@ type installFlags struct {
 	program                  string
 	port                     int
 	caddy, dryRun, noWait    bool
+	tls                      config.Flags
 }
 
 func (a *app) installCommand() *cobra.Command {
@@ -31,8 +32,11 @@ func (a *app) installCommand() *cobra.Command {
 		Use: "install", Short: "Install 'ten serve' as a service of this machine",
 		Long: `Copies this binary to /usr/local/bin/ten and makes systemd run it. The command
 writes a configuration if there is none. It replaces a running service without a
-failed request, and no instance restarts. It undoes its changes if a step fails.`,
-		Example: "  ten install --domain example.com --dry-run\n  sudo ten install --domain example.com --caddy",
+failed request, and no instance restarts. It undoes its changes if a step fails.
+
+With --email the server serves HTTPS on port 443 and HTTP on port 80, and orders
+its certificates. --caddy leaves that to Caddy instead.`,
+		Example: "  sudo ten install --domain example.com --email ops@example.com\n  ten install --domain example.com --dry-run",
 		Args:    between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.hooks.Machine == nil {
@@ -40,11 +44,14 @@ failed request, and no instance restarts. It undoes its changes if a step fails.
 			}
 			machine := a.hooks.Machine(cmd.Context())
 			if machine.FromPackage() {
-				return &hintError{err: errPackaged, hint: "edit " + machine.Config() + ", then run 'systemctl restart tenement'; 'ten caddy --install' adds HTTPS"}
+				return &hintError{err: errPackaged, hint: "edit " + machine.Config() + ", then run 'systemctl restart tenement'; its [settings.tls] adds HTTPS"}
 			}
 			steps, cfg, err := a.planInstall(cmd, o, machine)
 			if err != nil {
 				return err
+			}
+			if o.provider != "" && !o.caddy && o.tls.Email == "" {
+				a.tell("warning", "--dns-provider has no effect without --email or --caddy")
 			}
 			if o.dryRun {
 				return a.printSteps(steps)
@@ -61,9 +68,9 @@ failed request, and no instance restarts. It undoes its changes if a step fails.
 	f := cmd.Flags()
 	f.StringVar(&o.config, "config", "", "configuration `file` of the server, written if there is none (default: "+install.DefaultConfig+")")
 	f.StringVar(&o.domain, "domain", "", "`domain` under which the services are reached; needed unless there is a configuration")
-	f.IntVar(&o.port, "port", 8080, "HTTP port")
+	f.IntVar(&o.port, "port", 8080, "HTTP port; 80 with --email")
 	f.BoolVar(&o.caddy, "caddy", false, "put Caddy in front, which serves HTTPS: as 'ten caddy --install' does")
-	f.StringVar(&o.provider, "dns-provider", "", "with --caddy: `name` of the domain's DNS provider, for wildcard certificates")
+	o.addTLSFlags(cmd)
 	f.StringVar(&o.program, "program", "", "`file` that this binary is copied to and runs from (default: "+install.Program+")")
 	f.BoolVar(&o.noWait, "no-wait", false, "return at once, also when the server can't serve yet")
 	f.BoolVar(&o.dryRun, "dry-run", false, "only print what would be done")
@@ -99,6 +106,9 @@ func (a *app) planInstall(cmd *cobra.Command, o installFlags, machine install.Ma
 	if !o.caddy {
 		return steps, cfg, nil
 	}
+	if cfg.TLS.Enabled {
+		return nil, nil, refused(cmd, fmt.Errorf("%s makes ten serve HTTPS itself: leave --caddy out, or remove [settings.tls] there", file))
+	}
 	front := install.Caddy{Domain: cfg.Domain, Port: cfg.Port, Provider: o.provider}
 	for _, service := range cfg.Services {
 		front.Services = append(front.Services, service.Name)
@@ -110,7 +120,11 @@ func (a *app) planInstall(cmd *cobra.Command, o installFlags, machine install.Ma
 // installedConfig returns the configuration that the service will have, and the text of its file if
 // there is none yet. A file that exists is left alone: flags that say something else are refused.
 func (a *app) installedConfig(cmd *cobra.Command, o installFlags, file string) (cfg *config.Config, sample string, err error) {
-	given := config.Flags{Domain: o.domain, DataDir: a.dataDir, Port: givenInt(cmd, "port")}
+	given, err := o.tlsFlags()
+	if err != nil {
+		return nil, "", refused(cmd, err)
+	}
+	given.Domain, given.DataDir, given.Port = o.domain, a.dataDir, givenInt(cmd, "port")
 	if _, err := os.Stat(file); notThere(err) {
 		if o.domain == "" {
 			return nil, "", refused(cmd, fmt.Errorf("there is no %s yet: say --domain, and it is written", file))
@@ -124,6 +138,9 @@ func (a *app) installedConfig(cmd *cobra.Command, o installFlags, file string) (
 			cfg.HTTPBind = "127.0.0.1" // visitors come by Caddy
 			settings["http_bind"], settings["trusted_proxies"] = cfg.HTTPBind, []string{"127.0.0.1"}
 		}
+		if cfg.TLS.Enabled {
+			settings["tls"] = tlsSettings(&cfg.TLS)
+		}
 		return cfg, string(config.Sample("", "", settings)), nil
 	}
 	if cfg, err = a.loadAsService(file, given); err != nil {
@@ -131,6 +148,9 @@ func (a *app) installedConfig(cmd *cobra.Command, o installFlags, file string) (
 	}
 	written, err := a.loadAsService(file, config.Flags{})
 	if err != nil {
+		return nil, "", err
+	}
+	if err := checkWrittenTLS(cfg, written); err != nil {
 		return nil, "", err
 	}
 	for _, setting := range []struct{ name, given, written string }{
@@ -219,7 +239,7 @@ func (a *app) printInstallation(cfg *config.Config, caddy bool) error {
   data    %s
   token   'ten token-gen' makes one for the API and keeps it in %s
   log     journalctl -u tenement
-`, url, cfg.File, cfg.DataDir, filepath.Join(cfg.DataDir, tokenName))
+%s`, url, cfg.File, cfg.DataDir, filepath.Join(cfg.DataDir, tokenName), tlsAdvice(cfg))
 }
 
 func (a *app) uninstallCommand() *cobra.Command {

@@ -27,8 +27,9 @@ its instances. SIGTERM leaves the instances running for the next 'ten serve'.
 Flags win over variables, which win over the file. The default file is the first
 that exists of ./tenement.toml, ~/.config/tenement/tenement.toml and
 /etc/tenement/tenement.toml.`,
-		Example: "  ten serve\n  ten serve --config /etc/tenement/tenement.toml --port 80 --domain example.com",
-		Args:    between(0, 0),
+		Example: "  ten serve\n  ten serve --config /etc/tenement/tenement.toml --port 80 --domain example.com\n" +
+			"  sudo ten serve --tls --domain example.com --email ops@example.com",
+		Args: between(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if a.hooks.Serve == nil {
 				return fmt.Errorf("ten serve needs Linux, this is %s; the other commands work here with --server", runtime.GOOS)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/config"
+	"github.com/tenement-fleet/tenement/server/install"
 )
 
 func TestServePassesItsFlags(t *testing.T) {
@@ -154,6 +155,10 @@ func TestGuide(t *testing.T) {
 			Instances: []api.Ref{{Service: "notes", ID: "alice"}, {Service: "notes", ID: "bob"}},
 			Routing:   config.Routing{Default: "notes", Subdomain: map[string]string{"www": "notes"}, Path: map[string]string{"talk": "chat"}},
 		},
+		"https": {
+			Domain: "example.com", Port: 80, TLSPort: 443, TLS: config.TLS{Enabled: true},
+			Services: []*api.Service{notes}, Instances: []api.Ref{{Service: "notes", ID: "alice"}},
+		},
 		"address": {Bind: "127.0.0.2", Services: []*api.Service{notes}, Instances: []api.Ref{{Service: "notes", ID: "alice"}}},
 		"many":    {Services: []*api.Service{notes}, Instances: slices.Repeat([]api.Ref{{Service: "notes", ID: "n"}}, 100)},
 	} {
@@ -227,5 +232,33 @@ func TestShellWord(t *testing.T) {
 		if words, err := api.SplitWords(shellWord(in)); err != nil || len(words) != 1 || words[0] != in {
 			t.Errorf("%q does not come back: %q, %v", in, words, err)
 		}
+	}
+}
+
+// The file that 'ten install --email' writes serves HTTPS, and the same command accepts it afterwards.
+func TestInstallWritesTLS(t *testing.T) {
+	w := newWorld(t)
+	file, env := filepath.Join(w.dir, "installed.toml"), filepath.Join(w.dir, "dns.env")
+	w.change(t, "file dns.env HETZNER_API_TOKEN=hunter2")
+	w.hooks.Apply = func(_ context.Context, steps []install.Step) error {
+		if steps[0].Path != file {
+			return nil
+		}
+		golden(t, "install/tls.toml", w.steady(steps[0].Text))
+		return os.WriteFile(file, []byte(steps[0].Text), 0o600)
+	}
+	for range 2 {
+		_, stderr, code := w.run(t.Context(), "install", "--domain", "example.com", "--email", "ops@example.com",
+			"--acme-directory", fakeAuthority, "--dns-provider", "hetzner", "--dns-env-file", "dns.env")
+		if code != exitOK {
+			t.Fatalf("exit %d: %s", code, stderr)
+		}
+	}
+	cfg, err := w.hooks.Load(config.Options{File: file})
+	if err != nil || cfg.Port != 80 || cfg.TLSPort != 443 || cfg.TLS.DNSEnvFile != env {
+		t.Errorf("got %+v, %v", cfg, err)
+	}
+	if _, stderr, code := w.run(t.Context(), "install", "--caddy", "--dry-run"); code != exitUsage || !strings.Contains(stderr, "HTTPS itself") {
+		t.Errorf("with --caddy: exit %d: %s", code, stderr)
 	}
 }
