@@ -26,6 +26,8 @@ var (
 	errAll         = errors.New("all")
 	errAddress     = errors.New("address")
 	errDescriptors = errors.New("descriptors")
+	errUnfinished  = errors.New("unfinished")
+	errHeader      = errors.New("proxy_header")
 )
 
 // BoundConfig is what a Bound is made from. Zero fields bound nothing.
@@ -34,6 +36,9 @@ type BoundConfig struct {
 	// proxy all.
 	Connections    int
 	TrustedProxies []netip.Prefix
+	// ProxyProtocol lets a trusted proxy begin a connection with a header of the PROXY protocol, version 1
+	// or 2. The connection is then that of the client whom the header names. It works on Linux only.
+	ProxyProtocol bool
 	// Descriptors is how many file descriptors there may be when a connection is accepted; the rest
 	// is left to the process. A connection whose descriptor is this number or higher is refused. That
 	// works because the kernel hands out the lowest free number.
@@ -46,6 +51,7 @@ type BoundConfig struct {
 type Bound struct {
 	cfg   BoundConfig
 	share int64
+	lobby *lobby
 	open  atomic.Int64
 	// accepted counts connections, also those that were refused then.
 	accepted atomic.Int64
@@ -73,10 +79,10 @@ func NewBound(cfg BoundConfig) *Bound {
 		cfg.Logger = slog.Default()
 	}
 	b := &Bound{
-		cfg: cfg, share: max(int64(cfg.Connections)/addressShare, 1), guests: make(map[netip.Addr]*guest),
+		cfg: cfg, share: max(int64(cfg.Connections)/addressShare, 1), guests: make(map[netip.Addr]*guest), lobby: newLobby(),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenement_connections_refused_total",
-			Help: "Connections, and requests over HTTP/2, refused for want of room: all have too many, the address has, or file descriptors are short.",
+			Help: "Connections, and requests over HTTP/2, refused: all have too many, the address has, file descriptors are short, an unfinished handshake made way, or a PROXY header is malformed.",
 		}, []string{"reason"}),
 		failures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "tenement_accept_failures_total", Help: "Times that a connection could not be accepted, and was left waiting.",
@@ -86,7 +92,7 @@ func NewBound(cfg BoundConfig) *Bound {
 	b.gauge = prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "tenement_connections", Help: "Connections that visitors have open, and their requests over HTTP/2.",
 	}, func() float64 { return float64(b.open.Load()) })
-	for _, reason := range []error{errAll, errAddress, errDescriptors, nil} {
+	for _, reason := range []error{errAll, errAddress, errDescriptors, errUnfinished, errHeader, nil} {
 		b.warnings[reason] = rate.NewLimiter(rate.Every(warnEvery), 1)
 		if reason != nil {
 			b.refused.WithLabelValues(reason.Error())
@@ -115,17 +121,33 @@ func (b *Bound) admit(remote net.Addr, number int) (*place, error) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	addr, trusted := b.addressOf(remote)
-	g := b.guests[addr]
-	if g == nil {
-		g = &guest{addr: addr, trusted: trusted}
-	}
+	g := b.guestAt(remote)
 	if err := b.take(g); err != nil {
 		return nil, err
 	}
 	g.conns++
-	b.guests[addr] = g
+	b.guests[g.addr] = g
 	return &place{bound: b, guest: g}, nil
+}
+
+// believes reports whether a new connection may begin with a PROXY header.
+func (b *Bound) believes(p *place) bool { return b.cfg.ProxyProtocol && p.guest.trusted }
+
+// guestAt returns the guest of an address, a new one if need be. It needs mu.
+func (b *Bound) guestAt(remote net.Addr) *guest {
+	addr, trusted := b.addressOf(remote)
+	if g := b.guests[addr]; g != nil {
+		return g
+	}
+	return &guest{addr: addr, trusted: trusted}
+}
+
+// forget takes a connection from a guest's count, but not from the count of all. It needs mu.
+func (b *Bound) forget(g *guest) {
+	g.open.Add(-1)
+	if g.conns--; g.conns == 0 {
+		delete(b.guests, g.addr)
+	}
 }
 
 // take counts one more of a guest's, if there is room.
@@ -161,6 +183,10 @@ func (b *Bound) noteRefused(reason error, remote string) {
 			"remote", remote, "most", b.share)
 	case errors.Is(reason, errAll):
 		b.cfg.Logger.Warn("there are too many connections: max_connections says how many there may be", "most", b.cfg.Connections)
+	case errors.Is(reason, errUnfinished):
+		b.cfg.Logger.Warn("too many connections have not finished their handshake: the oldest are closed", "remote", remote)
+	case errors.Is(reason, errHeader):
+		b.cfg.Logger.Warn("a trusted proxy has sent a malformed PROXY header: its connection is closed", "remote", remote)
 	default:
 		b.cfg.Logger.Warn("file descriptors are short, new connections are closed: raise the limit on open files", "left_to_visitors", b.cfg.Descriptors)
 	}
@@ -178,7 +204,7 @@ func (b *Bound) noteFailure(err error, retryIn time.Duration) {
 type place struct {
 	bound *Bound
 	guest *guest
-	left  atomic.Bool
+	left  bool // guarded by Bound.mu
 }
 
 // another counts a request over HTTP/2 until done is called. It fails if there is no room.
@@ -189,17 +215,35 @@ func (p *place) another() (done func(), err error) {
 	return func() { p.bound.give(p.guest) }, nil
 }
 
-// leave gives the place back, once.
-func (p *place) leave() {
-	if p.left.Swap(true) {
-		return
-	}
-	b, g := p.bound, p.guest
+// move counts the connection as that of another client. It fails if that client has its share.
+func (p *place) move(client net.Addr) error {
+	b := p.bound
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.give(g)
-	if g.conns--; g.conns == 0 {
-		delete(b.guests, g.addr)
+	if p.left {
+		return net.ErrClosed
+	}
+	g := b.guestAt(client)
+	if own := g.open.Add(1); b.cfg.Connections > 0 && own > b.share && !g.trusted {
+		g.open.Add(-1)
+		return errAddress
+	}
+	g.conns++
+	b.guests[g.addr] = g
+	b.forget(p.guest)
+	p.guest = g
+	return nil
+}
+
+// leave gives the place back, once.
+func (p *place) leave() {
+	b := p.bound
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !p.left {
+		p.left = true
+		b.open.Add(-1)
+		b.forget(p.guest)
 	}
 }
 

@@ -2,6 +2,7 @@ package front
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -10,40 +11,77 @@ import (
 	"time"
 )
 
-// tcpConn is a TCP connection with a place in a Bound, which watches what is read. It keeps the methods
-// of net.TCPConn by which the kernel can copy between two sockets.
-type tcpConn struct {
+// socket is a TCP connection with a place in a Bound. It keeps the methods of net.TCPConn by which the
+// kernel can copy between two sockets.
+type socket struct {
 	*net.TCPConn
-	watch lengthWatch
-	place *place
-	half  halfClosed
+	place  *place
+	client *net.TCPAddr // from a PROXY header, or nil
 }
 
-// Read implements net.Conn.
-func (c *tcpConn) Read(p []byte) (int, error) {
-	n, err := c.TCPConn.Read(p)
-	c.watch.see(p[:n])
-	if len(p) == 1 && errors.Is(err, io.EOF) {
-		// Only net/http reads a single byte: while a request is answered, to notice that its client
-		// has gone.
-		return 0, c.half.wait(c.TCPConn)
+// RemoteAddr implements net.Conn.
+func (c *socket) RemoteAddr() net.Addr {
+	if c.client != nil {
+		return c.client
 	}
-	return n, err
-}
-
-// Write implements net.Conn.
-func (c *tcpConn) Write(p []byte) (int, error) {
-	if c.half.state.Load() != answerBegun {
-		c.half.noteAnswer(p)
-	}
-	return c.TCPConn.Write(p)
+	return c.TCPConn.RemoteAddr()
 }
 
 // Close implements net.Conn.
-func (c *tcpConn) Close() error {
+func (c *socket) Close() error {
 	c.place.leave()
 	return c.TCPConn.Close()
 }
+
+// http1 follows the plain text of HTTP/1 on a socket.
+type http1 struct {
+	sock  *socket
+	watch lengthWatch
+	half  halfClosed
+}
+
+func (s *Server) newHTTP1(sock *socket) *http1 {
+	return &http1{sock: sock, half: halfClosed{patience: s.patience}}
+}
+
+func (h *http1) read(plain net.Conn, p []byte) (int, error) {
+	n, err := plain.Read(p)
+	h.watch.see(p[:n])
+	if n > 0 {
+		// TLS may report the end together with the last bytes, and net/http would cancel their request.
+		// The next read reports the end again.
+		return n, nil
+	}
+	if len(p) == 1 && errors.Is(err, io.EOF) {
+		// Only net/http reads a single byte: while a request is answered, to notice that its client
+		// has gone.
+		return 0, h.half.wait(h.sock.TCPConn, plain)
+	}
+	return 0, err
+}
+
+func (h *http1) write(plain net.Conn, p []byte) (int, error) {
+	if h.half.state.Load() != answerBegun {
+		h.half.noteAnswer(p)
+	}
+	return plain.Write(p)
+}
+
+// tcpConn is a connection without TLS, which watches what is read.
+type tcpConn struct {
+	*socket
+	*http1
+}
+
+func (s *Server) newTCPConn(sock *socket) *tcpConn {
+	return &tcpConn{socket: sock, http1: s.newHTTP1(sock)}
+}
+
+// Read implements net.Conn.
+func (c *tcpConn) Read(p []byte) (int, error) { return c.read(c.TCPConn, p) }
+
+// Write implements net.Conn.
+func (c *tcpConn) Write(p []byte) (int, error) { return c.write(c.TCPConn, p) }
 
 // conn is any other connection. It also watches what is read.
 type conn struct {
@@ -60,19 +98,31 @@ func (c *conn) Read(p []byte) (int, error) {
 
 type connKey struct{}
 
-// connContext puts a connection into the context of its requests.
+// connContext puts what is known of a connection into the context of its requests.
 func connContext(ctx context.Context, nc net.Conn) context.Context {
-	if over, ok := nc.(interface{ NetConn() net.Conn }); ok { // TLS
-		nc = over.NetConn()
+	return context.WithValue(ctx, connKey{}, recordOf(nc))
+}
+
+// recordOf returns a connection's *http1, the *socket under HTTP/2 over TLS, or else nc.
+func recordOf(nc net.Conn) any {
+	switch c := nc.(type) {
+	case *tcpConn:
+		return c.http1
+	case *tlsConn:
+		return c.http1
+	case *tls.Conn:
+		if under, ok := c.NetConn().(*underTLS); ok {
+			return under.socket
+		}
 	}
-	return context.WithValue(ctx, connKey{}, nc)
+	return nc
 }
 
 // SawContentLength reports whether the connection of the request with this context may have carried a
 // Content-Length field so far. It returns true if the connection was not watched.
 func SawContentLength(ctx context.Context) bool {
 	switch c := ctx.Value(connKey{}).(type) {
-	case *tcpConn:
+	case *http1:
 		return c.watch.seen.Load()
 	case *conn:
 		return c.watch.seen.Load()
@@ -116,8 +166,8 @@ func (h *halfClosed) noteAnswer(p []byte) {
 }
 
 // wait returns an error once the client has gone. It also returns one when the deadline for reading is
-// over, which means that the answer is complete.
-func (h *halfClosed) wait(nc *net.TCPConn) error {
+// over, which means that the answer is complete. The 100 Continue goes to plain: nc, or the TLS over it.
+func (h *halfClosed) wait(nc *net.TCPConn, plain io.Writer) error {
 	raw, err := nc.SyscallConn()
 	if err != nil {
 		return io.EOF
@@ -126,7 +176,7 @@ func (h *halfClosed) wait(nc *net.TCPConn) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.state.Load() == noAnswer {
-			_, _ = nc.Write([]byte(stillThere)) // a failure ends the wait
+			_, _ = io.WriteString(plain, stillThere) // a failure ends the wait
 			return
 		}
 		// In HTTP/1.0, or within an answer, a 100 Continue is impossible: the client counts as gone.

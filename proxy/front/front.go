@@ -60,7 +60,8 @@ type Config struct {
 // Server serves a port. Its methods may be called from several goroutines.
 type Server struct {
 	http  *http.Server
-	tls   bool
+	tls   *tls.Config // or nil
+	log   *slog.Logger
 	grace time.Duration
 	stall time.Duration
 	bound *Bound
@@ -69,10 +70,16 @@ type Server struct {
 	patience time.Duration // with a half-closed connection
 	shedding *rate.Limiter // bounds how often idle connections are closed
 
+	porch        *porch          // once a port with TLS or the PROXY protocol is served
+	greetings    context.Context // of the connections that have not reached HTTP
+	stopGreeting context.CancelFunc
+	greeted      *greeted
+	workers      sync.WaitGroup // the greetings, and the goroutines that serve them
+
 	draining atomic.Bool
 	active   atomic.Int64  // handlers running, those of upgraded connections included
 	quiet    chan struct{} // holds a value when active may have come to zero
-	conns    atomic.Int64  // connections open, upgraded ones not included
+	conns    atomic.Int64  // connections admitted and open, upgraded ones not included
 	gone     chan struct{} // holds a value when conns may have come to zero
 
 	mu        sync.Mutex
@@ -89,19 +96,20 @@ func New(cfg Config) *Server {
 		cfg.Bound = NewBound(BoundConfig{Logger: cfg.Logger})
 	}
 	s := &Server{
-		tls: cfg.TLS != nil, inner: cfg.Handler, grace: cmp.Or(cfg.Grace, DefaultGrace),
+		tls: withHTTP(cfg.TLS), log: cfg.Logger, inner: cfg.Handler, grace: cmp.Or(cfg.Grace, DefaultGrace),
 		stall: cmp.Or(cfg.StallTimeout, DefaultStallTimeout), bound: cfg.Bound,
 		patience: patience,
+		greeted:  &greeted{conns: make(chan net.Conn), closed: make(chan struct{})},
 		shedding: rate.NewLimiter(rate.Every(time.Second), 1),
 		quiet:    make(chan struct{}, 1), gone: make(chan struct{}, 1), listeners: make(map[*listener]struct{}),
 	}
+	s.greetings, s.stopGreeting = context.WithCancel(context.Background())
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
-	protocols.SetHTTP2(s.tls)
-	protocols.SetUnencryptedHTTP2(!s.tls)
+	protocols.SetHTTP2(s.tls != nil)
+	protocols.SetUnencryptedHTTP2(s.tls == nil)
 	s.http = &http.Server{
 		Handler:           s,
-		TLSConfig:         cfg.TLS,
 		Protocols:         &protocols,
 		ReadHeaderTimeout: cmp.Or(cfg.ReadHeaderTimeout, DefaultReadHeaderTimeout),
 		IdleTimeout:       cmp.Or(cfg.IdleTimeout, DefaultIdleTimeout),
@@ -122,30 +130,28 @@ func New(cfg Config) *Server {
 // connections that arrive after a drain wait in its backlog for a successor that shares it.
 func (s *Server) Serve(ln net.Listener) error {
 	l := newListener(ln, s)
-	if !s.add(l) {
-		return nil
+	if added, err := s.add(l); !added {
+		return err
 	}
 	defer close(l.ended)
-	var err error
-	if s.tls {
-		err = s.http.ServeTLS(l, "", "")
-	} else {
-		err = s.http.Serve(l)
-	}
+	err := s.http.Serve(l)
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, errStopped) {
 		return nil
 	}
 	return fmt.Errorf("serve %s: %w", ln.Addr(), err)
 }
 
-func (s *Server) add(l *listener) bool {
+func (s *Server) add(l *listener) (added bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.draining.Load() || s.closed {
-		return false
+		return false, nil
+	}
+	if err := s.startGreeting(); err != nil {
+		return false, fmt.Errorf("serve %s: %w", l.Addr(), err)
 	}
 	s.listeners[l] = struct{}{}
-	return true
+	return true, nil
 }
 
 // ServeHTTP implements http.Handler around the one of the Config.
@@ -159,20 +165,26 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.draining.Load() {
 		w.Header().Set("Connection", "close") // net/http sends GOAWAY for it in HTTP/2
 	}
-	c, _ := r.Context().Value(connKey{}).(*tcpConn)
-	if r.ProtoMajor == 2 {
-		s.serveHTTP2(w, r, c)
-		return
+	var sock *socket
+	switch c := r.Context().Value(connKey{}).(type) {
+	case *socket:
+		sock = c
+	case *http1:
+		sock = c.sock
+		if r.ProtoMajor == 1 && r.ProtoMinor == 0 {
+			c.half.state.Store(noAnswerOld)
+		}
 	}
-	if c != nil && r.ProtoMinor == 0 {
-		c.half.state.Store(noAnswerOld)
+	if r.ProtoMajor == 2 {
+		s.serveHTTP2(w, r, sock)
+		return
 	}
 	s.inner.ServeHTTP(w, r)
 }
 
 // serveHTTP2 bounds the number of requests, and how long their clients may take nothing. In HTTP/2 the
 // limits of the connection do not bound either.
-func (s *Server) serveHTTP2(w http.ResponseWriter, r *http.Request, c *tcpConn) {
+func (s *Server) serveHTTP2(w http.ResponseWriter, r *http.Request, c *socket) {
 	if c != nil {
 		done, err := c.place.another()
 		if err != nil {
@@ -197,20 +209,22 @@ func (s *Server) shed() {
 	s.http.SetKeepAlivesEnabled(true)
 }
 
-// track counts connections, and notes when a connection's answer is complete.
+// track notes when a connection has ended, and when its answer is complete.
 func (s *Server) track(nc net.Conn, state http.ConnState) {
 	switch state {
-	case http.StateNew:
-		s.conns.Add(1)
 	case http.StateClosed, http.StateHijacked:
-		if s.conns.Add(-1) == 0 && s.draining.Load() {
-			signal(s.gone)
-		}
+		s.closedOne()
 	case http.StateIdle:
-		if c, ok := nc.(*tcpConn); ok {
+		if c, ok := recordOf(nc).(*http1); ok {
 			c.half.state.Store(noAnswer)
 		}
-	case http.StateActive:
+	case http.StateNew, http.StateActive:
+	}
+}
+
+func (s *Server) closedOne() {
+	if s.conns.Add(-1) == 0 && s.draining.Load() {
+		signal(s.gone)
 	}
 }
 
@@ -246,6 +260,7 @@ func (s *Server) Drain(ctx context.Context) error {
 			waiting = false
 		}
 	}
+	s.stopGreeting() // net/http takes no further request
 	if err := s.http.Shutdown(ctx); err != nil {
 		return fmt.Errorf("drain connections: %d open: %w", s.conns.Load(), err)
 	}
@@ -267,7 +282,9 @@ func (s *Server) Close() error {
 	for l := range s.listeners {
 		l.stop() // http.Server waits for its accept loops
 	}
+	s.stopGreeting()
 	err := s.http.Close()
+	s.workers.Wait()
 	for l := range s.listeners {
 		err = errors.Join(err, l.Listener.Close())
 	}

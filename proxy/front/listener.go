@@ -1,6 +1,7 @@
 package front
 
 import (
+	"crypto/tls"
 	"errors"
 	"net"
 	"sync"
@@ -65,17 +66,24 @@ func (l *listener) Accept() (net.Conn, error) {
 	return nil, errStopped
 }
 
-// admit wraps a new connection, or closes it and returns nil if there are too many.
+// admit wraps a new connection. It returns nil if the connection is refused, or is greeted first.
 func (l *listener) admit(nc net.Conn) net.Conn {
+	s := l.server
 	tcp, ok := nc.(*net.TCPConn)
 	if !ok { // passed on by another process, which has admitted it
+		s.conns.Add(1)
+		if s.tls != nil {
+			return tls.Server(nc, s.tls)
+		}
 		return &conn{Conn: nc}
 	}
-	number, bound := prepare(tcp, l.server.stall), l.server.bound
+	number, bound := prepare(tcp, s.stall), s.bound
 	bound.accepted.Add(1)
 	p, err := bound.admit(tcp.RemoteAddr(), number)
 	if errors.Is(err, errAll) {
-		l.server.shed()
+		if !bound.lobby.makeWay(int(bound.share)) {
+			s.shed()
+		}
 		p, err = bound.admit(tcp.RemoteAddr(), number)
 	}
 	if err != nil {
@@ -83,7 +91,13 @@ func (l *listener) admit(nc net.Conn) net.Conn {
 		_ = tcp.Close() // without an answer, which would need room too
 		return nil
 	}
-	return &tcpConn{TCPConn: tcp, place: p, half: halfClosed{patience: l.server.patience}}
+	s.conns.Add(1)
+	sock := &socket{TCPConn: tcp, place: p}
+	if s.tls != nil || bound.believes(p) {
+		s.greet(sock)
+		return nil
+	}
+	return s.newTCPConn(sock)
 }
 
 // Close implements net.Listener and does nothing. http.Server calls it when it stops accepting, but only
