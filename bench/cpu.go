@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -30,6 +31,7 @@ type rival struct {
 	addr string
 	host string
 	pids []int
+	tls  *tls.Config // or nil
 	stop func()
 }
 
@@ -71,7 +73,21 @@ func benchCPU(ctx context.Context, b *bench) error {
 // race puts load on the rivals in turns and returns the µs of CPU time that each spends on
 // a request, the median of the rounds.
 func (b *bench) race(ctx context.Context, rivals []*rival) (map[string]float64, error) {
-	rounds, requests := b.scaled(7), max(loadConns, b.scaled(loadRequests))
+	return b.raceAt(ctx, rivals, work{what: "request", rounds: 7, count: loadRequests, run: func(r *rival, n int) error {
+		return load(r, loadConns, n)
+	}})
+}
+
+// work is what each rival does in a round: run does count times what.
+type work struct {
+	what          string
+	rounds, count int
+	run           func(r *rival, count int) error
+}
+
+// raceAt is race for any work.
+func (b *bench) raceAt(ctx context.Context, rivals []*rival, w work) (map[string]float64, error) {
+	rounds, requests := b.scaled(w.rounds), max(1, b.scaled(w.count)/loadConns)*loadConns
 	perRequest := map[string][]float64{}
 	for round := range rounds + 1 {
 		for _, r := range rivals {
@@ -79,7 +95,7 @@ func (b *bench) race(ctx context.Context, rivals []*rival) (map[string]float64, 
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			if err := load(r.addr, r.host, loadConns, requests); err != nil {
+			if err := w.run(r, requests); err != nil {
 				return nil, fmt.Errorf("load %s: %w", r.name, err)
 			}
 			if round > 0 { // the first round warms up
@@ -91,7 +107,7 @@ func (b *bench) race(ctx context.Context, rivals []*rival) (map[string]float64, 
 	for _, r := range rivals {
 		v := slices.Sorted(slices.Values(perRequest[r.name]))
 		medians[r.name] = v[len(v)/2]
-		fmt.Printf("%-8s %6.1f µs CPU per request (min %.1f, max %.1f, n=%d)\n", r.name, medians[r.name], v[0], v[len(v)-1], len(v))
+		fmt.Printf("%-8s %6.1f µs CPU per %s (min %.1f, max %.1f, n=%d)\n", r.name, medians[r.name], w.what, v[0], v[len(v)-1], len(v))
 	}
 	return medians, nil
 }
@@ -110,6 +126,11 @@ func tenRival(ctx context.Context, b *bench, _ string) (*rival, error) {
 }
 
 func nginxRival(_ context.Context, b *bench, backend string) (*rival, error) {
+	return b.startNginx(backend, "")
+}
+
+// startNginx starts nginx with more directives in its server block.
+func (b *bench) startNginx(backend, more string) (*rival, error) {
 	bin, err := exec.LookPath("nginx")
 	if err != nil {
 		return nil, fmt.Errorf("find nginx: %w", err)
@@ -124,8 +145,8 @@ events { worker_connections 1024; }
 http { access_log off; client_body_temp_path %[1]s/a; proxy_temp_path %[1]s/b; fastcgi_temp_path %[1]s/c; uwsgi_temp_path %[1]s/d; scgi_temp_path %[1]s/e;
   keepalive_requests 1000000000;
   upstream app { server %[2]s; keepalive 64; keepalive_requests 1000000000; }
-  server { listen 127.0.0.1:%[3]d; location / { proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr; } } }
-`, b.dir, backend, port)
+  server { listen 127.0.0.1:%[3]d; %[4]s location / { proxy_pass http://app; proxy_http_version 1.1; proxy_set_header Connection ""; proxy_set_header Host $host; proxy_set_header X-Forwarded-For $remote_addr; } } }
+`, b.dir, backend, port, more)
 	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
 		return nil, fmt.Errorf("write nginx.conf: %w", err)
 	}
@@ -170,11 +191,16 @@ func startRival(name string, port int, cmd *exec.Cmd) (*rival, error) {
 }
 
 // load sends requests over keep-alive connections and checks every status.
-func load(addr, host string, conns, requests int) error {
+func load(r *rival, conns, requests int) error {
+	return together(conns, func() error { return loadConn(r, requests/conns) })
+}
+
+// together runs f on that many goroutines and returns one of their errors.
+func together(conns int, f func() error) error {
 	var wg sync.WaitGroup
 	errs := make(chan error, conns)
 	for range conns {
-		wg.Go(func() { errs <- loadConn(addr, host, requests/conns) })
+		wg.Go(func() { errs <- f() })
 	}
 	wg.Wait()
 	close(errs)
@@ -186,14 +212,17 @@ func load(addr, host string, conns, requests int) error {
 	return nil
 }
 
-func loadConn(addr, host string, requests int) error {
-	conn, err := net.Dial("tcp", addr)
+func loadConn(to *rival, requests int) error {
+	conn, err := net.Dial("tcp", to.addr)
 	if err != nil {
 		return err
 	}
+	if to.tls != nil {
+		conn = tls.Client(conn, to.tls)
+	}
 	defer conn.Close() //nolint:errcheck // done with it
 	r := bufio.NewReader(conn)
-	request := []byte("GET / HTTP/1.1\r\nHost: " + host + "\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n")
+	request := []byte("GET / HTTP/1.1\r\nHost: " + to.host + "\r\nUser-Agent: bench\r\nAccept: */*\r\n\r\n")
 	for range requests {
 		if _, err := conn.Write(request); err != nil {
 			return err
