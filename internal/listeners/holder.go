@@ -18,7 +18,7 @@ const GetPrivilege = "serve as root, or by the service of 'sudo ten install', wh
 func Explain(err error, port int, setting string) error {
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE) && (port == 80 || port == 443):
-		return fmt.Errorf("port %d is in use by %s: stop that; if it is to stay in front, serve without --tls and choose a port with --%s: %w",
+		return fmt.Errorf("port %d is in use by %s: stop that; if it is to stay, leave out --tls, or choose a port with --%s: %w",
 			port, HolderOf(port), strings.ReplaceAll(setting, "_", "-"), err)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("port %d is in use by %s: stop that, or choose a port with --%s, TENEMENT_%s or settings.%s: %w",
