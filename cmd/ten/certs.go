@@ -19,6 +19,10 @@ import (
 // certificateTime is the default wait for an order. A DNS provider may need minutes for each record.
 const certificateTime = 10 * time.Minute
 
+// unknownLooks is how often --wait looks again for a host without an order. A server that has just
+// started stores its settings in the background.
+const unknownLooks = 5
+
 func (a *app) certsCommand() *cobra.Command {
 	var all, wait bool
 	timeout := api.Duration(certificateTime)
@@ -135,12 +139,17 @@ func (a *app) valid(c *api.TLSCertificate) bool { return c != nil && a.now().Bef
 func (a *app) showHost(ctx context.Context, host string, wait bool, timeout time.Duration) error {
 	var s *api.TLSStatus
 	var h hostCertificate
+	unknown := 0
 	if !wait {
 		timeout = answerTime
 	}
 	err := a.call(ctx, "asking for the certificate of "+host, timeout, func(ctx context.Context, c *client.Client) error {
 		return a.followCertificates(ctx, c, host, func(now *api.TLSStatus) bool {
 			s, h = now, a.certificateOf(now, host)
+			if wait && h.Order == nil && (h.Certificate == nil || ofCluster(*h.Certificate)) {
+				unknown++
+				return unknown > unknownLooks
+			}
 			return !wait || a.valid(h.Certificate) || h.Order == nil || h.Order.Problem != "" || s.AuthorityProblem != ""
 		})
 	})
