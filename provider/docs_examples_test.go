@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-go/tfprotov6"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/provider/acctest"
 )
 
@@ -53,6 +54,7 @@ func TestDocExamples(t *testing.T) {
 	r.provider()
 	r.modules()
 	r.repository(backups)
+	r.authority()
 	r.run("get")
 	r.run("apply", "-auto-approve")
 	r.run("plan", "-out=second.plan", "-detailed-exitcode") // fails if there is a change
@@ -118,6 +120,15 @@ func (r *exampleRun) repository(dir string) {
 	}
 	r.Write("backup.key", key.String()+"\n")
 	r.Write(file, strings.Replace(r.example(file), mount, fmt.Sprintf("= %q", dir), 1))
+}
+
+// authority points the example of ten_settings at a closed port, so that nothing is ordered anywhere.
+func (r *exampleRun) authority() {
+	const file, email = "resources/ten_settings/resource.tf", "\n  email ="
+	if !strings.Contains(r.example(file), email) {
+		r.t.Fatalf("no email in %s", file)
+	}
+	r.Write(file, strings.Replace(r.example(file), email, fmt.Sprintf("\n  directory = \"https://%s/\"%s", nettest.Refusing(r.t), email), 1))
 }
 
 // moduleName names the module of an example.

@@ -25,6 +25,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/preview"
 	"github.com/tenement-fleet/tenement/provider/route"
 	"github.com/tenement-fleet/tenement/provider/service"
+	"github.com/tenement-fleet/tenement/provider/settings"
 	"github.com/tenement-fleet/tenement/provider/token"
 )
 
@@ -63,6 +64,7 @@ func (p *Provider) Resources(context.Context) []func() resource.Resource {
 		node.New,
 		token.New,
 		backup.New,
+		settings.New,
 	}
 }
 

@@ -15,19 +15,19 @@ import (
 const lingers = 15 * time.Second
 
 // Main runs a package's tests, and fails if they leave goroutines behind.
-func Main(m *testing.M) {
+func Main(m *testing.M, except ...goleak.Option) {
 	code := m.Run()
 	if code == 0 {
-		code = leaked()
+		code = leaked(except)
 	}
 	os.Exit(code)
 }
 
-func leaked() int {
+func leaked(except []goleak.Option) int {
 	ctx, cancel := context.WithTimeout(context.Background(), lingers)
 	defer cancel()
 	var left error
-	if until(ctx, func() bool { left = goleak.Find(); return left == nil }) {
+	if until(ctx, func() bool { left = goleak.Find(except...); return left == nil }) {
 		return 0
 	}
 	fmt.Fprintln(os.Stderr, "goroutines are left behind:", left)

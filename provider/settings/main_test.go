@@ -1,0 +1,12 @@
+package settings_test
+
+import (
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/tenement-fleet/tenement/internal/acmetest"
+	"github.com/tenement-fleet/tenement/provider/acctest"
+)
+
+func TestMain(m *testing.M) { acctest.Main(m, goleak.IgnoreAnyFunction(acmetest.Leak)) }

@@ -1,0 +1,6 @@
+import {
+  to = ten_settings.main
+  identity = {
+    id = "cluster"
+  }
+}
