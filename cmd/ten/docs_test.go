@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/tenement-fleet/tenement/api"
 )
 
 // TestDocs holds docs/ to the command line: every command and flag of
@@ -57,4 +59,18 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 		}
 	}
 	check(newRoot(newWorld(t).app(&bytes.Buffer{}, &bytes.Buffer{})))
+}
+
+func TestDocsNameTheDNSProviders(t *testing.T) {
+	page, err := os.ReadFile("../../docs/https.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for provider, variables := range api.DNSProviders() {
+		for _, name := range append(variables, provider) {
+			if !bytes.Contains(page, []byte("`"+strings.Trim(name, "[]")+"`")) {
+				t.Errorf("docs/https.md does not name %s", name)
+			}
+		}
+	}
 }
