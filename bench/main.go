@@ -50,6 +50,7 @@ func sections() []section {
 		{server, "writes", "API writes at 64 clients, against bare raft Apply", benchWrites},
 		{server, "start", "ten serve on an empty directory to the first /health 200", benchStart},
 		{server, "cycles", "sleep/wake cycles: what is left behind", benchCycles},
+		{server, "hosts", "a restart with 10,000 certificates, against one without", benchHosts},
 		{server, "backup", "a backup of 10,000 instances of which 100 have changed", benchBackup},
 		{server, "restore", "1,000 instances restored from S3 to a new server, against a download", benchRestore},
 		{fleet, "join", "ten serve --join to member, to ready for a vote, and to having it", benchJoin},

@@ -20,7 +20,7 @@ const (
 
 // newBound decides how many connections visitors may have.
 func newBound(cfg *config.Config, log *slog.Logger) *front.Bound {
-	b := front.BoundConfig{Connections: cfg.MaxConnections, TrustedProxies: cfg.TrustedNetworks(), Logger: log}
+	b := front.BoundConfig{Connections: cfg.MaxConnections, TrustedProxies: cfg.TrustedNetworks(), ProxyProtocol: cfg.ProxyProtocol, Logger: log}
 	most := 0
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err == nil {

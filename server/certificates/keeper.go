@@ -53,6 +53,7 @@ type Keeper struct {
 	// For handshakes, which take no lock.
 	files    atomic.Pointer[[]*fileCertificate]
 	parsed   sync.Map // name of a record → *served
+	parses   atomic.Uint64
 	tickets  atomic.Pointer[tls.Config]
 	unserved chan string  // hosts that visitors asked for in vain
 	unsigned chan *served // certificates that want an OCSP staple

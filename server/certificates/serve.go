@@ -15,6 +15,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
@@ -111,12 +112,28 @@ func (k *Keeper) ordered(name string) *served {
 	s, _ := known.(*served)
 	if s == nil || s.revision != revision {
 		s = parse(k.recordIn(v, name))
+		if k.parses.Add(1)%parsedAtMost == 0 {
+			k.forgetParsed(v)
+		}
 		k.parsed.Store(name, s)
 	}
 	if s.leaf == nil {
 		return nil
 	}
 	return s
+}
+
+// parsedAtMost bounds the memory of opened records. Opening one again costs less than a handshake.
+const parsedAtMost = 1000
+
+// forgetParsed keeps only the certificates with a responder, which would have to be asked again.
+func (k *Keeper) forgetParsed(v *state.View) {
+	for key, value := range k.parsed.Range {
+		name, _ := key.(string)
+		if s, _ := value.(*served); s.stapled.Load() == nil || revisionOf(v, recordPrefix+name) == 0 {
+			k.parsed.Delete(key)
+		}
+	}
 }
 
 // parse leaves the leaf nil for a record without a certificate.
@@ -179,7 +196,7 @@ func (k *Keeper) tellLeader(ctx context.Context, host string) {
 	_, _ = peering.HostVisited.Try(ctx, k.cfg.Calls, peering.HostQuery{Host: host}) // only a hint
 }
 
-// reportVisits tells the leader of each host once a minute at most. It also forgets removed records.
+// reportVisits tells the leader of each host once a minute at most.
 func (k *Keeper) reportVisits(ctx context.Context) {
 	told := map[string]bool{}
 	forget := time.NewTicker(time.Minute)
@@ -193,12 +210,6 @@ func (k *Keeper) reportVisits(ctx context.Context) {
 			}
 		case <-forget.C:
 			clear(told)
-			v := k.cfg.State.View()
-			for key := range k.parsed.Range {
-				if name, _ := key.(string); revisionOf(v, recordPrefix+name) == 0 {
-					k.parsed.Delete(key)
-				}
-			}
 		case <-ctx.Done():
 			return
 		}
