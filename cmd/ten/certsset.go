@@ -26,7 +26,7 @@ The file of --dns-env-file has these variables; those in brackets are optional:
 `
 
 // acmeFlags maps the fields of [api.ACME] to the flags that set them.
-var acmeFlags = map[string]string{
+var acmeFlags = map[string]string{ //nolint:gosec // names, no secrets
 	"email": "email", "directory": "acme-directory", "ca": "acme-ca", "eab_key_id": "eab-key-id", "secrets.eab_key": "eab-key-file",
 	"dns_provider": "dns-provider", "secrets.dns": "dns-env-file", "resolvers": "resolver", "skip_check": "skip-check",
 }

@@ -15,7 +15,10 @@ import (
 const lingers = 15 * time.Second
 
 // Main runs a package's tests, and fails if they leave goroutines behind.
-func Main(m *testing.M, except ...goleak.Option) {
+func Main(m *testing.M) { MainExcept(m) }
+
+// MainExcept is Main for tests that can't end some goroutines.
+func MainExcept(m *testing.M, except ...goleak.Option) {
 	code := m.Run()
 	if code == 0 {
 		code = leaked(except)

@@ -9,4 +9,4 @@ import (
 	"github.com/tenement-fleet/tenement/provider/acctest"
 )
 
-func TestMain(m *testing.M) { acctest.Main(m, goleak.IgnoreAnyFunction(acmetest.Leak)) }
+func TestMain(m *testing.M) { acctest.MainExcept(m, goleak.IgnoreAnyFunction(acmetest.Leak)) }

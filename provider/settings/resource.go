@@ -163,7 +163,7 @@ func plan(ctx context.Context, p managed.Planning[Model]) {
 	envOpen := m.DNSProvider.IsUnknown() || !env.IsFullyKnown() || len(a.Secrets.DNS) == 0 && a.DNSProvider == have.DNSProvider
 	for _, f := range api.FieldsOf(a.ValidateSecrets()) {
 		open := map[string]bool{"secrets.eab_key": keyOpen, "eab_key_id": keyOpen, "secrets.dns": envOpen, "dns_provider": envOpen}
-		name, renamed := map[string]string{"secrets.eab_key": "eab_key_wo", "secrets.dns": "dns_env_wo"}[f.Field]
+		name, renamed := map[string]string{"secrets.eab_key": "eab_key_wo", "secrets.dns": "dns_env_wo"}[f.Field] //nolint:gosec // names, no secrets
 		if !renamed {
 			name = f.Field
 		}
