@@ -134,6 +134,9 @@ func (f *fleet) checkRuns(path string) (gaps []time.Duration) {
 // TestSleepers: 1,000 requests through all nodes at once wake one sleeper: one start.
 func TestSleepers(t *testing.T) {
 	f := startFleet(t, plain, 3)
+	for _, m := range f.nodes {
+		m.client.Timeout = patience // a busy machine needs seconds for 667 handshakes between the servers
+	}
 	for n := range *sleepers {
 		id := fmt.Sprintf("i%d", n%3)
 		f.until("it sleeps", patience, func() error {
