@@ -24,7 +24,7 @@ const (
 	CodeInternal        Code = "internal"          // 500: a bug or a broken disk
 	CodeUnavailable     Code = "unavailable"       // 503: not now: no leader, starting, shutting down, queue full
 	CodeDiskFull        Code = "disk_full"         // 503: the data directory is below its low-water mark
-	CodeFailed          Code = "failed"            // 502: the instance could not be started
+	CodeFailed          Code = "failed"            // 502: the instance could not be started, or the repository of backups failed
 	CodeTimeout         Code = "timeout"           // 504: a bounded wait ran out
 )
 

@@ -37,7 +37,8 @@ const exitCodesHelp = `ten exits with one of these codes:
     5  no token, a wrong one, or one that may not do this
     6  no server could be reached, or the server is not available now
     7  a conflict: a limit is reached, or a revision is not current
-    8  an instance could not be started, or a rollout went back or halted
+    8  an instance could not be started, a rollout went back or halted, or a
+       backup, a restore or their repository failed
   130  interrupted (Ctrl-C)
 
 'ten health' also exits with 1 when it finds a problem. 'ten doctor' does so when
