@@ -73,7 +73,7 @@ func Open(ctx context.Context, t Target, key string) (*Repository, error) {
 
 // Create is [Open], but makes the repository if there is none.
 func Create(ctx context.Context, t Target, key string) (*Repository, error) {
-	return open(ctx, t, key, (*Repository).create)
+	return open(ctx, t, key, func(r *Repository, ctx context.Context) error { return r.create(ctx, t) })
 }
 
 func open(ctx context.Context, t Target, key string, first func(*Repository, context.Context) error) (*Repository, error) {
@@ -113,7 +113,7 @@ func wrongKey(err error) bool {
 	return ok
 }
 
-func (r *Repository) create(ctx context.Context) error {
+func (r *Repository) create(ctx context.Context, t Target) error {
 	if err := r.verify(ctx); !errors.Is(err, ErrNoRepository) {
 		return err
 	}
@@ -127,6 +127,9 @@ func (r *Repository) create(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	if outer := t.enclosing(ctx); outer != "" && len(backups) == 0 {
+		return &api.FieldError{Field: "to", Got: t.URL, Want: "a place that is not inside the repository " + outer}
 	}
 	if err := r.storage.prepare(ctx, chunksDir); err != nil {
 		return err

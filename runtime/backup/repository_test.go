@@ -56,6 +56,16 @@ func testOpen(t *testing.T, target Target) {
 	is(t, errOf(r.List(ended)), context.Canceled)
 }
 
+func TestNoRepositoryInsideAnother(t *testing.T) {
+	everywhere(t, func(t *testing.T, target Target) {
+		create(t, target)
+		target.URL += "/chunks/inner"
+		if _, err := Create(t.Context(), target, must(NewKey())); len(api.FieldsOf(err)) != 1 {
+			t.Errorf("got %v, want a refusal of the place", err)
+		}
+	})
+}
+
 func TestChunks(t *testing.T) { everywhere(t, testChunks) }
 
 func testChunks(t *testing.T, target Target) {
