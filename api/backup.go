@@ -1,6 +1,7 @@
 package api
 
 import (
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -57,7 +58,21 @@ type BackupStatus struct {
 	NextAt  time.Time `json:"next_at,omitzero"`
 	// Restoring counts the instances that wait for their data from a backup.
 	Restoring int `json:"restoring,omitempty"`
+	// Stuck are those of them whose backup is damaged. They wait for another restore or a cancel.
+	Stuck []Ref `json:"stuck,omitempty"`
+	// Damaged names the instances and bundles in which a restore has found damage. The next backup
+	// sends them again.
+	Damaged []string `json:"damaged,omitempty"`
+	// RestoredAt is when the last restore of everything began.
+	RestoredAt time.Time `json:"restored_at,omitzero"`
+	// CancelledAt is when a restore was last called off.
+	CancelledAt time.Time `json:"cancelled_at,omitzero"`
+	// Created is only in the answer to a put. It says that the put has made a new repository.
+	Created bool `json:"created,omitempty"`
 }
+
+// Equal reports whether two plans are alike in every field.
+func (p *BackupPlan) Equal(o *BackupPlan) bool { return reflect.DeepEqual(p, o) }
 
 // SetDefaults fills every unset field with its default.
 func (p *BackupPlan) SetDefaults() {
@@ -69,10 +84,18 @@ func (p *BackupPlan) SetDefaults() {
 // Validate checks a plan after SetDefaults. The server also checks the schedule and the repository.
 func (p *BackupPlan) Validate() error {
 	var c fieldChecks
-	check(&c, p.To != "", "to", p.To, "/directory, sftp://user@host/directory or s3://bucket/prefix")
-	check(&c, validKeep(p.Keep), "keep", p.Keep, `numbers of hours, days, weeks, months and years, like "24h 7d 4w 12m 2y"`)
+	scheme, _, isURL := strings.Cut(strings.ToLower(p.To), "://")
+	known, shown := isURL && (scheme == "file" || scheme == "sftp" || scheme == "s3"), p.To
+	if strings.ContainsAny(p.To, "@?#") { // it may hold a password
+		shown = "(hidden)"
+	}
+	check(&c, known || strings.HasPrefix(p.To, "/"), "to", shown, "/directory, sftp://user@host/directory or s3://bucket/prefix")
+	check(&c, validKeep(p.Keep), "keep", p.Keep, WantBackupKeep)
 	return c.err()
 }
+
+// WantBackupKeep describes a valid Keep in an error.
+const WantBackupKeep = `a count of the newest backups, and counts of hours, days, weeks, months or years, like "10 24h 7d 4w 12m 2y"`
 
 func validKeep(rule string) bool {
 	words := strings.Fields(rule)
@@ -92,6 +115,8 @@ type Backup struct {
 	Complete bool `json:"complete"`
 	// Size is the bytes of data. A list has it only if the list is about one instance.
 	Size int64 `json:"size,omitempty"`
+	// Missing names the instances and bundles that it lacks. A list has them only for the newest backup.
+	Missing []string `json:"missing,omitempty"`
 
 	// Only the answer about a new backup has the rest.
 	Instances int    `json:"instances,omitempty"` // with data
@@ -102,8 +127,10 @@ type Backup struct {
 
 // BackupRequest is the body of POST /api/backups.
 type BackupRequest struct {
-	// TakeOver allows a backup to a repository whose newest backup is of another cluster.
-	TakeOver bool `json:"take_over,omitempty"`
+	// TakeOver allows a backup to a repository whose newest backup is of another cluster. This
+	// cluster must have restored everything from it, unless WithoutRestore is set.
+	TakeOver       bool `json:"take_over,omitempty"`
+	WithoutRestore bool `json:"without_restore,omitempty"`
 }
 
 // RestoreRequest is the body of POST /api/restore.
@@ -115,27 +142,42 @@ type RestoreRequest struct {
 	// Force allows the restore of everything into a cluster that has instances.
 	Force  bool `json:"force,omitempty"`
 	DryRun bool `json:"dry_run,omitempty"`
+	// Cancel calls off the restore that Instance waits for, or all for null. It needs no repository.
+	Cancel bool `json:"cancel,omitempty"`
 }
 
 // RestoreResult describes a restore that has begun. An instance has its data once [BackupPicture]
 // of its DataNode is false.
 type RestoreResult struct {
-	Time      time.Time `json:"time"`      // of the backup
-	Instances int       `json:"instances"` // that get data
+	Time      time.Time `json:"time,omitzero"` // of the backup
+	Instances int       `json:"instances"`     // that get data, or whose restore is called off
 	Size      int64     `json:"size"`
 	// Older get data from an earlier backup, because this one lacks them.
 	Older []Ref `json:"older,omitempty"`
 	// Lacking had data that no backup has. They are stopped, unless this cluster has data of theirs.
+	// After a cancel they are the instances that are stopped, because they have no data here.
 	Lacking []Ref `json:"lacking,omitempty"`
 	// Foreign says that another cluster made the backup; see [BackupRequest].
 	Foreign bool `json:"foreign,omitempty"`
+	// Shrunk have less than half the data that they had in an earlier backup. Only a dry run looks for them.
+	Shrunk []ShrunkBackup `json:"shrunk,omitempty"`
+}
+
+// ShrunkBackup compares an instance's data in the chosen backup with those in an earlier one.
+type ShrunkBackup struct {
+	Instance    string    `json:"instance"`
+	Size        int64     `json:"size"`
+	EarlierAt   time.Time `json:"earlier_at"`
+	EarlierSize int64     `json:"earlier_size"`
 }
 
 // DataInBackup starts the DataNode of an instance that gets its data from a backup. The digest of a
-// picture follows.
+// picture follows, then "@" and the node that has the instance's present data, if one has.
 const DataInBackup = "backup:"
 
 // BackupPicture returns the digest in a DataNode that starts with [DataInBackup].
 func BackupPicture(dataNode string) (digest string, ok bool) {
-	return strings.CutPrefix(dataNode, DataInBackup)
+	rest, ok := strings.CutPrefix(dataNode, DataInBackup)
+	digest, _, _ = strings.Cut(rest, "@")
+	return digest, ok
 }

@@ -31,7 +31,7 @@ var types = []any{
 	new(api.Job), new(api.JobStatus), new(api.Run), new(api.RunRequest), new(api.RunQuery), new(api.RunOutput), new(api.RunPiece),
 	new(api.Settings), new(api.SettingsChange),
 	new(api.BackupPlan), new(api.BackupSecrets), new(api.BackupStatus), new(api.Backup), new(api.BackupRequest),
-	new(api.RestoreRequest), new(api.RestoreResult),
+	new(api.RestoreRequest), new(api.RestoreResult), new(api.ShrunkBackup),
 	new(api.Previous), new(api.PlacementRules), new(api.Affinity), new(api.Fleet), new(api.Member), new(api.ClusterStatus),
 	new(api.NodeRequest), new(api.PlanRequest), new(api.PlanResult), new(api.Decision), new(api.Exclusion),
 	new(api.JoinToken), new(api.JoinTokenRequest), new(api.CreatedJoinToken), new(api.SecretStatus), new(api.SecretNode),

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"iter"
+	"strings"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -13,6 +15,8 @@ type RestoreData struct {
 	Picture string  `json:"picture"`
 	// Create is put first if there is no such instance. So it never starts without the picture.
 	Create *api.Instance `json:"create,omitempty"`
+	// Cancel calls off the restore that the instance waits for, if it waits for one.
+	Cancel bool `json:"cancel,omitempty"`
 }
 
 func (c *RestoreData) apply(t *txn) (any, error) {
@@ -20,7 +24,16 @@ func (c *RestoreData) apply(t *txn) (any, error) {
 	if !ok && c.Create == nil {
 		return nil, notFound("instance", c.Ref.String())
 	}
-	if !ok {
+	if ok && c.Cancel {
+		return t.cancelRestore(have), nil
+	}
+	var present string
+	if ok {
+		present = presentData(have)
+	} else {
+		if left, ok := t.remains.get(c.Ref); ok {
+			present = left.Node
+		}
 		fresh := *c.Create
 		fresh.DataNode = api.DataNone
 		var err error
@@ -31,15 +44,53 @@ func (c *RestoreData) apply(t *txn) (any, error) {
 	if have.Previous != nil {
 		return nil, api.Errorf(api.CodeConflict, "restore %s: it is moving to another node: try again when it has arrived", c.Ref)
 	}
-	i := t.fromBackup(have, c.Picture, have.Generation+1)
+	i := t.fromBackup(have, c.Picture, present, have.Generation+1)
 	t.storeInstance(i)
 	return i, nil
 }
 
-// fromBackup returns a copy of an instance that fetches a picture before its next start.
-func (t *txn) fromBackup(have *api.Instance, picture string, generation uint64) *api.Instance {
+// presentData returns the node with the data that a restore would replace; "" for none.
+func presentData(i *api.Instance) string {
+	_, node, _ := strings.Cut(i.DataNode, "@")
+	if _, restoring := api.BackupPicture(i.DataNode); restoring || i.DataNode == api.DataNone {
+		return node
+	}
+	return i.DataAt()
+}
+
+// CanGoOn reports whether an instance has data to go on with if its restore is called off.
+func (v *View) CanGoOn(i *api.Instance) bool {
+	_, ok := v.nodes.get(presentData(i))
+	return ok
+}
+
+// cancelRestore leads an instance back to its present data. An instance without any is stopped,
+// because it must not serve as if it had never had data.
+func (t *txn) cancelRestore(have *api.Instance) *api.Instance {
+	if _, restoring := api.BackupPicture(have.DataNode); !restoring {
+		return have
+	}
+	i := *have
+	i.DataNode, i.Generation = presentData(have), have.Generation+1
+	if _, ok := t.nodes.get(i.DataNode); !ok {
+		i.DataNode, i.Desired, i.Revision = api.DataNone, api.DesiredStopped, t.at
+	}
+	i.Ending = unlessAt(i.DataNode, have.Ending)
+	if i.DataNode == i.Node && i.Observed != nil {
+		i.DataNode = ""
+	}
+	t.storeInstance(&i)
+	return &i
+}
+
+// fromBackup returns a copy of an instance that fetches a picture before its next start. Its DataNode
+// remembers the node with the present data, because the instance may move while it waits.
+func (t *txn) fromBackup(have *api.Instance, picture, present string, generation uint64) *api.Instance {
 	i := *have
 	i.DataNode, i.Generation = api.DataInBackup+picture, generation
+	if present != "" {
+		i.DataNode += "@" + present
+	}
 	i.Previous, i.Ending = nil, t.ending(have)
 	if i.Observed = have.Observed.Clone(); i.Observed != nil {
 		i.Observed.NoData = false // that was about the present data
@@ -47,12 +98,21 @@ func (t *txn) fromBackup(have *api.Instance, picture string, generation uint64) 
 	return &i
 }
 
-// Restoring counts the instances that wait for a picture from a backup.
-func (v *View) Restoring() (n int) {
-	for i := range v.moving.all() {
-		if _, ok := api.BackupPicture(i.DataNode); ok {
-			n++
+// AwaitingBackup yields the instances that wait for a picture from a backup.
+func (v *View) AwaitingBackup() iter.Seq[*api.Instance] {
+	return func(yield func(*api.Instance) bool) {
+		for i := range v.moving.all() {
+			if _, ok := api.BackupPicture(i.DataNode); ok && !yield(i) {
+				return
+			}
 		}
+	}
+}
+
+// Restoring counts the instances of [View.AwaitingBackup].
+func (v *View) Restoring() (n int) {
+	for range v.AwaitingBackup() {
+		n++
 	}
 	return n
 }
@@ -63,8 +123,9 @@ const generationGap = 1 << 19
 
 // FromBackup prepares v, the state of a backup, to replace now by [View.Over]. Each instance in
 // pictures fetches its picture before it starts. An empty picture stands for data that the backup
-// lacks: that instance is stopped, unless the cluster has data of it.
-func (v *View) FromBackup(now *View, pictures map[api.Ref]string, at time.Time) *View {
+// lacks: that instance is stopped, unless the cluster has data of it. The sealed value note
+// changes in the same step.
+func (v *View) FromBackup(now *View, pictures map[api.Ref]string, note PutSealed, at time.Time) *View {
 	generation := max(v.index, now.index) + generationGap
 	t := txn{data: followData(v.onNodesOf(now, generation), now, at), at: v.index}
 	for have := range t.instances.all() {
@@ -72,7 +133,7 @@ func (v *View) FromBackup(now *View, pictures map[api.Ref]string, at time.Time) 
 		s, _ := t.services.get(have.Service)
 		switch {
 		case picture != "":
-			t.setInstance(t.fromBackup(have, picture, generation))
+			t.setInstance(t.fromBackup(have, picture, presentData(have), generation))
 		case hadData && (have.DataAt() == "" || !have.HasData(s.spec)):
 			i := *have
 			i.Desired = api.DesiredStopped
@@ -88,7 +149,8 @@ func (v *View) FromBackup(now *View, pictures map[api.Ref]string, at time.Time) 
 	for b := range now.bundles.all() {
 		t.bundles = t.bundles.put(b)
 	}
-	t.sealed, t.joinTokens = now.sealed, now.joinTokens
+	t.sealed = now.sealed.put(&Sealed{Name: note.Name, Value: note.Value, SecretID: note.SecretID, Revision: generation, UpdatedAt: at})
+	t.joinTokens = now.joinTokens
 	t.clusterID = "backup" // Over must not lead the instances back to their present data
 	t.stateVersion = max(t.stateVersion, needs(&RestoreData{}))
 	return newView(t.data)

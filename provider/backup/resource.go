@@ -82,7 +82,7 @@ func New() resource.Resource {
 			return c.DeleteBackupPlan(ctx, ifMatch)
 		},
 		Revision: func(p *api.BackupPlan) uint64 { return p.Revision },
-		Same:     func(a, b *api.BackupPlan) bool { return settings(*a) == settings(*b) },
+		Same:     func(a, b *api.BackupPlan) bool { return settings(*a).Equal(settings(*b)) },
 		Validate: validate, Claim: claim, Secrets: secrets, Plan: plan, Track: warnOfProblem,
 	})
 }
@@ -94,9 +94,9 @@ func parseKey(id string) (managed.Key, error) {
 	return managed.Key{id}, nil
 }
 
-func settings(p api.BackupPlan) api.BackupPlan {
+func settings(p api.BackupPlan) *api.BackupPlan {
 	p.Secrets, p.Source, p.Revision, p.Status = api.BackupSecrets{}, "", 0, api.BackupStatus{}
-	return p
+	return &p
 }
 
 // put refuses to create a plan that exists, although the API accepts an equal one. A renamed resource

@@ -50,6 +50,8 @@ type Catalogue struct {
 	Missing []string `json:"missing,omitempty"`
 	// Repair says that damage was found, so the next backup must overwrite the chunks that it sends.
 	Repair bool `json:"repair,omitempty"`
+	// TakenOver is the time of the first backup after the last take-over from another cluster.
+	TakenOver time.Time `json:"taken_over,omitzero"`
 }
 
 // Entry is the picture of one instance.

@@ -24,7 +24,7 @@ type term struct {
 // ParseKeep reads a rule such as "3 24h 7d 4w 12m 2y". "7d" keeps the last backup of each of the last
 // seven days that have one, in UTC. A bare number keeps that many of the newest.
 func ParseKeep(rule string) (Keep, error) {
-	invalid := &api.FieldError{Field: "keep", Got: rule, Want: `counts of hours, days, weeks, months or years, such as "24h 7d 4w 12m 2y"`}
+	invalid := &api.FieldError{Field: "keep", Got: rule, Want: api.WantBackupKeep}
 	var k Keep
 	for word := range strings.FieldsSeq(rule) {
 		digits := strings.TrimRight(word, "hdwmy")
@@ -38,6 +38,26 @@ func ParseKeep(rule string) (Keep, error) {
 		return k, invalid
 	}
 	return k, nil
+}
+
+// Words spells the rule out, because "30m" looks like minutes.
+func (k Keep) Words() string {
+	names := map[string]string{"h": "hour", "d": "day", "w": "week", "m": "month", "y": "year"}
+	var parts, periods []string
+	for _, t := range k.terms {
+		switch {
+		case t.unit == "":
+			parts = append(parts, fmt.Sprintf("the newest %d", t.count))
+		case t.count == 1:
+			periods = append(periods, "1 "+names[t.unit])
+		default:
+			periods = append(periods, fmt.Sprintf("%d %ss", t.count, names[t.unit]))
+		}
+	}
+	if periods != nil {
+		parts = append(parts, "one for each of "+strings.Join(periods, ", "))
+	}
+	return strings.Join(parts, "; ")
 }
 
 func (t term) period(b Backup) string {
@@ -97,13 +117,14 @@ func (k Keep) surplus(backups []Backup, now time.Time) (surplus []Backup) {
 }
 
 // Forget removes the catalogues that the rule does not keep, and returns their backups. The newest
-// backup and the newest complete one always stay. [Repository.Prune] frees the space.
-func (r *Repository) Forget(ctx context.Context, k Keep) ([]Backup, error) {
+// backup and the newest complete one always stay. So do those before spared.
+// [Repository.Prune] frees the space.
+func (r *Repository) Forget(ctx context.Context, k Keep, spared time.Time) ([]Backup, error) {
 	backups, err := r.List(ctx)
 	if err != nil {
 		return nil, err
 	}
-	surplus := k.surplus(backups, time.Now())
+	surplus := slices.DeleteFunc(k.surplus(backups, time.Now()), func(b Backup) bool { return b.Time.Before(spared) })
 	for i, b := range surplus {
 		if err := unlessMissing(r.storage.remove(ctx, b.object())); err != nil {
 			return surplus[:i], fmt.Errorf("remove %s in %s: %w", b.object(), r.url, err)

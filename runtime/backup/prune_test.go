@@ -55,7 +55,10 @@ func testPrune(t *testing.T, target Target) {
 	}
 	first, second, third := save(t, r, 1, "a", "b"), save(t, r, 2, "b", "c"), save(t, r, 3, "d")
 	is(t, r.storage.put(ctx, "chunks/00/foreign", []byte("x")), nil)
-	must(r.Forget(ctx, must(ParseKeep("2d"))))
+	if gone := must(r.Forget(ctx, must(ParseKeep("1")), day(3))); len(gone) > 0 {
+		t.Fatalf("%v were not spared", gone)
+	}
+	must(r.Forget(ctx, must(ParseKeep("2d")), time.Time{}))
 	is(t, errOf(r.Read(ctx, first.backup())), fs.ErrNotExist)
 
 	l := must(r.Begin(ctx))

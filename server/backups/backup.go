@@ -57,14 +57,16 @@ func (k *Keeper) LeadBackup(ctx context.Context, req api.BackupRequest) (made *a
 // run is one backup on the leader.
 type run struct {
 	*Keeper
-	plan   api.BackupPlan
-	repo   *backup.Repository
-	record record
-	result api.Backup
+	plan    api.BackupPlan
+	repo    *backup.Repository
+	record  record
+	mishaps mishaps
+	result  api.Backup
 	// last and bundles are the undamaged contents of the newest backup.
 	last    map[string]backup.Entry
 	bundles []chunks.ID
 
+	takenOver    time.Time // see [backup.Catalogue]
 	sampleFailed bool
 	repair       bool // chunks in the repository may be damaged
 
@@ -83,8 +85,11 @@ func (k *Keeper) backUp(ctx context.Context, req api.BackupRequest) (*api.Backup
 		return nil, err
 	}
 	r.record, r.result.Time = k.recordIn(v, r.plan), k.cfg.Now().UTC().Truncate(time.Millisecond)
+	if r.mishaps = k.mishapsIn(v, r.plan); len(r.mishaps.Damaged) > 0 {
+		r.suspect()
+	}
 	err = k.use(ctx, func(ctx context.Context, plan api.BackupPlan, repo *backup.Repository) error {
-		if r.repo = repo; plan != r.plan {
+		if r.repo = repo; !plan.Equal(&r.plan) {
 			return errPlanChanged
 		}
 		if err := r.write(ctx, req); err != nil {
@@ -130,7 +135,7 @@ func (r *run) write(ctx context.Context, req api.BackupRequest) error {
 		return err
 	}
 	defer lock.Release(ctx)
-	if err := r.readLast(ctx, req.TakeOver); err != nil {
+	if err := r.readLast(ctx, req); err != nil {
 		return err
 	}
 	v, err := r.writeInstances(ctx)
@@ -148,38 +153,66 @@ func (r *run) write(ctx context.Context, req api.BackupRequest) error {
 	if err != nil {
 		return err
 	}
-	if r.result.Complete = made.Complete; len(c.Missing) > 1 {
-		r.result.Problem += fmt.Sprintf("; it lacks %d more", len(c.Missing)-1)
+	if r.result.Complete, r.result.Missing = made.Complete, c.Missing; len(c.Missing) > 1 {
+		r.result.Problem += fmt.Sprintf("; it lacks %d more, which 'ten backup ls' names", len(c.Missing)-1)
 	}
+	r.forgetRepaired(ctx, c)
 	return nil
 }
 
 // readLast finds out what this backup can build on.
-func (r *run) readLast(ctx context.Context, takeOver bool) error {
+func (r *run) readLast(ctx context.Context, req api.BackupRequest) error {
 	all, err := r.repo.List(ctx)
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return err
 	}
-	c, err := r.repo.Read(ctx, all[len(all)-1])
+	for n, b := range slices.Backward(all) {
+		c, err := r.repo.Read(ctx, b)
+		switch {
+		case err != nil && !backup.IsDamage(err):
+			return err
+		case err != nil && !req.TakeOver:
+			return fmt.Errorf("%w; 'ten backup --take-over' goes on without that backup", err)
+		case err != nil: // the one before says whose repository this is
+			r.repair = true
+			continue
+		}
+		if err := r.follow(c, req); err != nil || n < len(all)-1 {
+			return err
+		}
+		return r.buildOn(ctx, c)
+	}
+	return nil
+}
+
+// follow decides whether this cluster may write after the backup c.
+func (r *run) follow(c *backup.Catalogue, req api.BackupRequest) error {
+	restored := r.record.RestoredAt.After(r.record.CompleteAt)
 	switch {
-	case err != nil && !backup.IsDamage(err):
-		return err
-	case err != nil && takeOver:
-		r.repair = true
-		return nil
-	case err != nil:
-		return fmt.Errorf("%w; 'ten backup --take-over' goes on without that backup", err)
-	case c.Cluster != r.cfg.State.ClusterID() && !takeOver:
+	case c.Cluster == r.cfg.State.ClusterID():
+		r.takenOver = c.TakenOver
+	case !req.TakeOver && restored:
+		return api.Errorf(api.CodeConflict, "another cluster made the newest backup in %s: if that cluster is gone, 'ten backup --take-over' continues its backups", r.plan.To)
+	case !req.TakeOver:
 		return api.Errorf(api.CodeConflict, "another cluster made the newest backup in %s: 'ten restore' brings it here; "+
 			"after that, and if that cluster is gone, 'ten backup --take-over' continues its backups", r.plan.To)
-	case c.Cluster != r.cfg.State.ClusterID() && len(c.Instances) > 0 && r.cfg.State.View().InstanceCount("") == 0:
-		return api.Errorf(api.CodeConflict, "take over %s: this cluster has no instances, so empty backups would displace those with data: "+
-			"run 'ten restore' first, or choose another place with 'ten backup set'", r.plan.To)
+	case !restored && !req.WithoutRestore:
+		return api.Errorf(api.CodeConflict, "take over %s: this cluster has not restored everything from there, so its backups would displace the other cluster's: "+
+			"run 'ten restore' first, with --force if there are instances; add --without-restore if the old data are not wanted", r.plan.To)
+	default:
+		r.takenOver = r.result.Time
 	}
+	return nil
+}
+
+func (r *run) buildOn(ctx context.Context, c *backup.Catalogue) error {
 	for _, e := range c.Instances {
 		r.last[e.Instance] = e
 	}
-	if r.bundles, r.repair = c.Bundles, c.Repair; r.tidyDue() {
+	if !r.repair {
+		r.bundles, r.repair = c.Bundles, c.Repair
+	}
+	if r.tidyDue() {
 		return r.dropDamaged(ctx, c)
 	}
 	return nil
@@ -232,6 +265,8 @@ func (r *run) unwritten(ctx context.Context, v *state.View) map[*api.Node][]api.
 		}
 		digest, restoring := api.BackupPicture(i.DataNode)
 		switch n, placed := v.Node(i.Node); {
+		case restoring && r.mishaps.stuck(i):
+			r.written[ref] = outcome(nil, errors.New("it waits for a damaged backup: restore it with an earlier --at, or use 'ten restore --cancel'"))
 		case restoring:
 			r.written[ref] = outcome(openPicture(ctx, r.repo, digest))
 		case !hasData(v, i) && (!placed || !n.Reachable() || i.DataAt() != i.Node):
@@ -257,7 +292,9 @@ func outcome(p *replica.Picture, err error) peering.BackupPicture {
 func (r *run) order(ctx context.Context, node *api.Node, refs []api.Ref) {
 	order := peering.BackupOrder{Plan: r.plan.Revision, Resume: !r.repair, Bases: make(map[api.Ref]chunks.ID, len(refs))}
 	for _, ref := range refs {
-		order.Bases[ref] = r.last[ref.String()].Picture
+		if order.Bases[ref] = r.last[ref.String()].Picture; r.mishaps.damaged(ref.String()) {
+			order.Bases[ref] = chunks.ID{}
+		}
 	}
 	answer, err := peering.WriteBackup.At(ctx, r.cfg.Calls, node.ID, order)
 	r.answers.Lock()
@@ -276,7 +313,7 @@ func (r *run) order(ctx context.Context, node *api.Node, refs []api.Ref) {
 
 // catalogue lists the pictures. An instance that was not written keeps its last one.
 func (r *run) catalogue(v *state.View) *backup.Catalogue {
-	c := &backup.Catalogue{Time: r.result.Time, Cluster: v.ClusterID()}
+	c := &backup.Catalogue{Time: r.result.Time, Cluster: v.ClusterID(), TakenOver: r.takenOver}
 	for i := range v.Instances("") {
 		name := i.Ref().String()
 		switch w := r.written[i.Ref()]; {
@@ -301,6 +338,8 @@ func (r *run) lack(c *backup.Catalogue, what, why string) {
 	r.result.Problem = cmp.Or(r.result.Problem, fmt.Sprintf("the backup lacks %s: %.500s", what, why))
 }
 
+func bundleName(digest string) string { return "bundle " + api.ShortDigest(digest) }
+
 func (r *run) writeBundles(ctx context.Context, v *state.View, c *backup.Catalogue) {
 	for _, digest := range slices.Sorted(maps.Keys(v.BundlesInUse())) {
 		b, ok := v.Bundle(digest)
@@ -312,7 +351,7 @@ func (r *run) writeBundles(ctx context.Context, v *state.View, c *backup.Catalog
 			err = r.writeBundle(ctx, b)
 		}
 		if err != nil {
-			r.lack(c, "bundle "+api.ShortDigest(digest), err.Error())
+			r.lack(c, bundleName(digest), err.Error())
 			continue
 		}
 		c.Bundles = append(c.Bundles, manifest)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -17,6 +18,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/bundle"
 	"github.com/tenement-fleet/tenement/runtime/chunks"
 	"github.com/tenement-fleet/tenement/runtime/replica"
+	"github.com/tenement-fleet/tenement/server/peering"
 )
 
 const (
@@ -31,24 +33,42 @@ func shuffled[T any](list []T) []T {
 	return list
 }
 
-// checkSample restores a few instances, one of them a changed one. A damaged instance is left
-// out of the backup, so the next one writes all of it again.
-func (r *run) checkSample(ctx context.Context) {
-	var refs []api.Ref
-	for ref, w := range r.written {
+// sample returns the instances whose turn it is after the one named, and the last of them. The last
+// gives way to a changed instance if the sample has none.
+func sample(written peering.BackupWritten, after string) (refs []api.Ref, last string) {
+	for ref, w := range written {
 		if w.ID != (chunks.ID{}) {
 			refs = append(refs, ref)
 		}
 	}
-	if n := slices.IndexFunc(shuffled(refs), func(ref api.Ref) bool { return r.written[ref].Sent > 0 }); n > 0 {
-		refs[0], refs[n] = refs[n], refs[0]
+	if len(refs) <= sampleSize {
+		return refs, after
 	}
-	for _, ref := range refs[:min(len(refs), sampleSize)] {
+	slices.SortFunc(refs, func(a, b api.Ref) int { return strings.Compare(a.String(), b.String()) })
+	if n := slices.IndexFunc(refs, func(ref api.Ref) bool { return ref.String() > after }); n > 0 {
+		refs = slices.Concat(refs[n:], refs[:n])
+	}
+	if n := slices.IndexFunc(refs, func(ref api.Ref) bool { return written[ref].Sent > 0 }); n >= sampleSize {
+		return append(refs[:sampleSize-1], refs[n]), refs[sampleSize-2].String()
+	}
+	return refs[:sampleSize], refs[sampleSize-1].String()
+}
+
+// suspect makes a backup overwrite what it sends, and look for all chunks. Damage seldom hits one
+// chunk alone.
+func (r *run) suspect() { r.repair, r.record.TidiedAt = true, time.Time{} }
+
+// checkSample restores a few instances. A damaged instance is left out of the backup, so the next
+// one writes all of it again.
+func (r *run) checkSample(ctx context.Context) {
+	refs, last := sample(r.written, r.record.Sampled)
+	r.record.Sampled = last
+	for _, ref := range refs {
 		if err := r.tryRestore(ctx, r.written[ref].ID); err != nil {
 			r.written[ref] = outcome(nil, fmt.Errorf("restore it as a test: %w", err))
 			if r.sampleFailed = true; backup.IsDamage(err) {
 				delete(r.last, ref.String())
-				r.repair, r.record.TidiedAt = true, time.Time{} // damage seldom hits one chunk alone
+				r.suspect()
 			}
 			continue
 		}
@@ -126,14 +146,18 @@ func (r *run) tidy(ctx context.Context) error {
 	if err != nil || v.Restoring() > 0 || r.sampleFailed {
 		return err
 	}
-	if now, err := r.planIn(v); err != nil || now != r.plan { // the rule may keep more by now
+	if now, err := r.planIn(v); err != nil || !now.Equal(&r.plan) { // the rule may keep more by now
 		return nil
 	}
 	keep, err := backup.ParseKeep(r.plan.Keep)
 	if err != nil {
 		return err
 	}
-	if _, err := r.repo.Forget(ctx, keep); err != nil || !r.tidyDue() {
+	var spared time.Time
+	if r.result.Time.Sub(r.takenOver) < spareFor {
+		spared = r.takenOver
+	}
+	if _, err := r.repo.Forget(ctx, keep, spared); err != nil || !r.tidyDue() {
 		return err
 	}
 	_, err = r.repo.Prune(ctx, contents(r.repo))

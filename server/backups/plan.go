@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"time"
 
@@ -17,10 +16,11 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/backup"
 )
 
-// The names of the sealed values. Users write the plan, and the leader writes the record.
+// The names of the sealed values. Users write the plan, the leader the record, and any server the mishaps.
 const (
-	sealedPlan   = "backup-plan"
-	sealedRecord = "backup-record"
+	sealedPlan    = "backup-plan"
+	sealedRecord  = "backup-record"
+	sealedMishaps = "backup-mishaps"
 )
 
 var errNoPlan = &api.Error{Code: api.CodeNotFound, Message: "this cluster has no repository for backups: name one with 'ten backup set'"}
@@ -84,7 +84,11 @@ func (k *Keeper) Plan() (*api.BackupPlan, error) {
 	}
 	r := k.recordIn(v, p)
 	p.Secrets, p.Status = api.BackupSecrets{}, r.BackupStatus
-	p.Status.NextAt, p.Status.Restoring = r.next(p, k.cfg.Now().UTC()), v.Restoring()
+	k.mishapsIn(v, p).describe(v, &p.Status)
+	// An empty cluster may be about to restore. Its backups would only displace others.
+	if v.InstanceCount("") > 0 {
+		p.Status.NextAt = r.next(p, k.cfg.Now().UTC())
+	}
 	return &p, nil
 }
 
@@ -97,49 +101,68 @@ func (k *Keeper) PutPlan(ctx context.Context, p api.BackupPlan, ifMatch *uint64)
 	have, _ := k.planIn(v) // a put replaces a plan that can't be read
 	p.SetDefaults()
 	p.Secrets, p.Revision, p.Status = keptSecrets(p, have), have.Revision, api.BackupStatus{}
-	if err := cmp.Or(k.validate(p), v.Allows(&state.Command{RestoreData: &state.RestoreData{}})); err != nil {
+	if err := cmp.Or(validate(p), v.Allows(&state.Command{RestoreData: &state.RestoreData{}})); err != nil {
 		return nil, err
 	}
-	if p != have {
+	changed := !p.Equal(&have)
+	if changed {
 		if err := checkRevision(have, ifMatch); err != nil {
 			return nil, err
 		}
 	}
-	if p == have && p.Source == api.SourceFile { // a start must not replace a repository that is not mounted
+	if !changed && p.Source == api.SourceFile { // a start must not replace a repository that is not mounted
 		return k.Plan()
 	}
-	if err := k.prepare(ctx, v, p, have); err != nil {
+	created, err := k.prepare(ctx, v, p, have)
+	if err != nil {
 		return nil, told(err)
 	}
-	if p != have {
+	if changed {
 		p.Revision = v.Index() + 1
 		if err := k.store(ctx, v, sealedPlan, p); err != nil {
 			return nil, err
 		}
 	}
-	return k.Plan()
+	set, err := k.Plan()
+	if err == nil {
+		set.Status.Created = created
+	}
+	return set, err
 }
 
 // prepare opens or creates the repository of a new plan. It does not replace one that has vanished.
-func (k *Keeper) prepare(ctx context.Context, v *state.View, p, have api.BackupPlan) error {
+func (k *Keeper) prepare(ctx context.Context, v *state.View, p, have api.BackupPlan) (created bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, openWait)
 	defer cancel()
+	if inside, err := targetOf(p).Inside(ctx, k.cfg.DataDir); err != nil {
+		return false, fmt.Errorf("open %s: %w", p.To, err)
+	} else if inside {
+		return false, &api.FieldError{Field: "to", Got: p.To, Want: "a directory outside the server's data directory"}
+	}
 	repo, err := backup.Open(ctx, targetOf(p), p.Secrets.Key)
-	if errors.Is(err, backup.ErrNoRepository) {
-		if !k.recordIn(v, p).CompleteAt.IsZero() {
-			if placeOf(p) == placeOf(have) {
-				return fmt.Errorf("%w; if its backups are lost, run 'ten backup off' and set the plan again", err)
-			}
-			if err := k.store(ctx, v, sealedRecord, record{}); err != nil {
-				return err
-			}
+	if err == nil {
+		return false, repo.Close()
+	}
+	if !errors.Is(err, backup.ErrNoRepository) {
+		return false, err
+	}
+	if !k.recordIn(v, p).CompleteAt.IsZero() {
+		if placeOf(p) == placeOf(have) {
+			return false, fmt.Errorf("%w; if its backups are lost, run 'ten backup off' and set the plan again", err)
 		}
-		repo, err = backup.Create(ctx, targetOf(p), p.Secrets.Key)
+		if err := k.store(ctx, v, sealedRecord, record{}); err != nil {
+			return false, err
+		}
 	}
-	if err != nil {
-		return err
+	if repo, err = backup.Create(ctx, targetOf(p), p.Secrets.Key); err != nil {
+		return false, err
 	}
-	return repo.Close()
+	defer repo.Close()         //nolint:errcheck // every write was durable when it returned
+	all, err := repo.List(ctx) // an old repository may only have lost its marker
+	if created = err == nil && len(all) == 0; created {
+		k.cfg.Logger.Warn("made a new repository for backups: if you expected an old one, check the path and the mount", "to", p.To)
+	}
+	return created, err
 }
 
 // keptSecrets completes the secrets of a put. Stored credentials never go to another place.
@@ -152,7 +175,7 @@ func keptSecrets(p, have api.BackupPlan) api.BackupSecrets {
 	return s
 }
 
-func (k *Keeper) validate(p api.BackupPlan) error {
+func validate(p api.BackupPlan) error {
 	_, keepErr := backup.ParseKeep(p.Keep)
 	if err := cmp.Or(p.Validate(), keepErr, targetOf(p).Validate()); err != nil {
 		return err
@@ -161,9 +184,6 @@ func (k *Keeper) validate(p api.BackupPlan) error {
 		if e, ok := errors.AsType[*cron.Error](err); ok {
 			return &api.FieldError{Field: "schedule", Got: e.Got, Want: e.Want + `; or "manual"`}
 		}
-	}
-	if below, err := filepath.Rel(k.cfg.DataDir, strings.TrimPrefix(p.To, "file://")); err == nil && filepath.IsLocal(below) {
-		return &api.FieldError{Field: "to", Got: p.To, Want: "a directory outside the server's data directory"}
 	}
 	if p.Secrets.Key == "" {
 		return &api.FieldError{Field: "secrets.key", Want: "the repository's key; 'ten backup key FILE' makes one for --key-file"}
@@ -191,8 +211,9 @@ func (k *Keeper) DeletePlan(ctx context.Context, ifMatch *uint64) error {
 	if err := checkRevision(have, ifMatch); err != nil {
 		return err
 	}
-	if n := v.Restoring(); n > 0 {
-		return api.Errorf(api.CodeConflict, "end backups: instances still wait for their data from the repository (%d): 'ten ps' names them", n)
+	for i := range v.AwaitingBackup() {
+		return api.Errorf(api.CodeConflict, "end backups: the restore of %s still needs the repository: wait for it, or call it off with 'ten restore --cancel'",
+			andMore(i.Ref().String(), v.Restoring()))
 	}
 	return k.store(ctx, v, sealedPlan, api.BackupPlan{})
 }

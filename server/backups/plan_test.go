@@ -1,11 +1,14 @@
 package backups
 
 import (
+	"fmt"
 	"io"
 	"testing"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/chunks"
+	"github.com/tenement-fleet/tenement/server/peering"
 )
 
 func TestNextBackup(t *testing.T) {
@@ -46,6 +49,20 @@ func TestLostLeaderIsUnavailable(t *testing.T) {
 	for err, want := range map[error]api.Code{io.ErrUnexpectedEOF: api.CodeUnavailable, errNoPlan: api.CodeNotFound} {
 		if got := api.CodeOf(unanswered(t.Context(), err, "restore")); got != want {
 			t.Errorf("%v: got %s, want %s", err, got, want)
+		}
+	}
+}
+
+func TestSampleGoesRound(t *testing.T) {
+	written, after := peering.BackupWritten{}, ""
+	for _, id := range "abcdefg" {
+		written[api.Ref{Service: "s", ID: string(id)}] = peering.BackupPicture{ID: chunks.ID{1}}
+	}
+	written[api.Ref{Service: "s", ID: "e"}] = peering.BackupPicture{ID: chunks.ID{1}, Sent: 1}
+	for _, want := range []string{"[s:a s:b s:e]", "[s:c s:d s:e]", "[s:f s:g s:e]", "[s:a s:b s:e]"} {
+		var refs []api.Ref
+		if refs, after = sample(written, after); fmt.Sprint(refs) != want {
+			t.Errorf("got %v, want %s", refs, want)
 		}
 	}
 }

@@ -16,7 +16,8 @@ const (
 	retryAfter = 10 * time.Minute // a backup with a problem
 	lateAfter  = time.Hour        // a backup that is due and not done is a problem then
 	tidyEvery  = 24 * time.Hour
-	lookEvery  = time.Second // at the clock, or at a changed state
+	spareFor   = 30 * 24 * time.Hour // another cluster's backups, after a take-over
+	lookEvery  = time.Second         // at the clock, or at a changed state
 )
 
 // record is what one leader tells the next about the backups in a repository.
@@ -26,6 +27,8 @@ type record struct {
 	Plan  uint64 `json:"plan"` // the revision at TriedAt
 	// TidiedAt is when all chunks were last looked for, and the unused ones removed.
 	TidiedAt time.Time `json:"tidied_at,omitzero"`
+	// Sampled is the instance after which the next sample begins.
+	Sampled string `json:"sampled,omitempty"`
 }
 
 func (k *Keeper) recordIn(v *state.View, p api.BackupPlan) (r record) {
@@ -88,10 +91,16 @@ func (k *Keeper) Problems() (problems []api.Health) {
 	if why := k.undeclared.Load(); why != nil {
 		add("not set", "the file's [backup] is not in effect: "+*why, time.Time{})
 	}
-	switch p, err := k.Plan(); {
+	p, err := k.Plan()
+	if err == nil && len(p.Status.Damaged) > 0 {
+		add("damaged", "a restore has found damage in the backup of "+andMore(p.Status.Damaged[0], len(p.Status.Damaged))+
+			": 'ten backup' sends the present data again", time.Time{})
+	}
+	switch {
 	case api.CodeOf(err) == api.CodeNotFound:
 	case err != nil:
 		add(api.StateFailed, err.Error(), time.Time{})
+	case k.cfg.State.View().InstanceCount("") == 0: // it needs no backup
 	case p.Status.Problem != "":
 		add(api.StateFailed, p.Status.Problem, p.Status.TriedAt)
 	case p.Status.CompleteAt.IsZero():

@@ -125,6 +125,9 @@ func TestBackupWithoutAServerIsIncomplete(t *testing.T) {
 	if made := b.backUp(false); !strings.Contains(made.Problem, "n2") || !b.unwell() {
 		t.Errorf("got %q, want a problem that names n2, also in the health", made.Problem)
 	}
+	if list, err := b.Client.Backups(t.Context(), ""); err != nil || fmt.Sprint(list[1].Missing) != "[app:new app:old]" {
+		t.Errorf("got %v, %v; want the names that the newest backup lacks", list, err)
+	}
 	all, err := b.Client.Storages(t.Context())
 	if err != nil || len(all) != 2 {
 		t.Fatalf("got %v, %v; want the instances of the stopped server", all, err)
@@ -159,8 +162,12 @@ func TestBackupNoticesDamageAndHealsIt(t *testing.T) {
 	if b.read(t, alice, "app:alice").Generation != before.Generation {
 		t.Error("the refused restore has touched the instance")
 	}
-	b.backUp(false)
-	b.backUp(true)
+	if !b.unwell() {
+		t.Error("the health does not tell of the damage")
+	}
+	if b.backUp(true); b.unwell() {
+		t.Error("the health still tells of the damage")
+	}
 	b.restore(api.RestoreRequest{Instance: &alice})
 	b.read(t, alice, "app:alice")
 }
@@ -169,7 +176,7 @@ func TestBackupByTheFileSurvivesARotation(t *testing.T) {
 	t.Parallel()
 	plan, keyFile := manualPlan(t), filepath.Join(t.TempDir(), "key")
 	noError(t, os.WriteFile(keyFile, []byte("# as age-keygen writes it\n"+plan.Secrets.Key+"\n"), 0o600))
-	b := backedUp{T: t, Node: servertest.Start(t, servertest.Config{TOML: fmt.Sprintf("[backup]\nto = %q\nkey_file = %q", plan.To, keyFile)})}
+	b := backedUp{T: t, Node: servertest.Start(t, servertest.Config{TOML: fmt.Sprintf("%s\n[backup]\nto = %q\nkey_file = %q", app("", `"a"`), plan.To, keyFile)})}
 	var set *api.BackupPlan
 	pollStore(t, "the first backup", func() bool {
 		set, _ = b.Client.BackupPlan(t.Context())
@@ -179,6 +186,9 @@ func TestBackupByTheFileSurvivesARotation(t *testing.T) {
 	b.backUp(true)
 	b.refuses(api.CodeStaleRevision, "revision")(b.Client.PutBackupPlan(t.Context(), plan, new(set.Revision+1)))
 	b.refuses(api.CodeInvalid, "outside")(b.Client.PutBackupPlan(t.Context(), &api.BackupPlan{To: b.DataDir + "/b"}, nil))
+	link := filepath.Join(t.TempDir(), "link")
+	noError(t, os.Symlink(b.DataDir, link))
+	b.refuses(api.CodeInvalid, "outside")(b.Client.PutBackupPlan(t.Context(), &api.BackupPlan{To: link + "/b/c"}, nil))
 	b.refuses(api.CodeInvalid, "schedule")(b.Client.PutBackupPlan(t.Context(), &api.BackupPlan{To: plan.To, Schedule: "often"}, nil))
 	noError(t, os.Rename(plan.To, filepath.Join(t.TempDir(), "away"))) // as if it were not mounted
 	b.refuses(api.CodeFailed, "no repository")(b.Client.Backups(t.Context(), ""))
@@ -231,6 +241,7 @@ func TestBackupWithADamagedChunk(t *testing.T) {
 	if err != nil || fmt.Sprint(res.Instances, res.Lacking) != "0 [app:alice]" {
 		t.Fatalf("got %+v, %v", res, err)
 	}
+	b.backUp(true)
 	content[len(content)/2]++
 	noError(t, os.WriteFile(chunk, content, 0o600))
 	b.backUp(false)
