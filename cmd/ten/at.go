@@ -10,16 +10,19 @@ import (
 )
 
 // parseAt reads --at. It returns the end of the day, minute or second that the text names. So 12:00
-// finds the backup that began a moment after noon.
+// finds the backup that began a moment after noon. It returns zero for the newest backup.
 func parseAt(text string, now time.Time, zone *time.Location) (time.Time, error) {
 	words := strings.Join(strings.Fields(strings.ToUpper(text)), " ")
+	if words == "NOW" || words == "LATEST" {
+		return time.Time{}, nil
+	}
 	if age, ok := parseAge(strings.ToLower(words)); ok {
 		return now.Add(-age), nil
 	}
 	start, end := parsePeriod(words, now.In(zone))
 	switch {
 	case start.IsZero():
-		return start, &api.FieldError{Field: "--at", Got: text, Want: `a time like 2026-12-01T12:00 or "yesterday 18:00", a day, or an age like 90m or 3d`}
+		return start, &api.FieldError{Field: "--at", Got: text, Want: `a time like 2026-12-01T12:00 or "yesterday 18:00", a day, an age like 90m or 3d, or latest`}
 	case start.After(now.Add(clockSlack)): // a wrong year or zone would select the newest backup
 		return start, &api.FieldError{Field: "--at", Got: text, Want: "a time in the past: it is " + now.In(zone).Format(secondLayout+" MST")}
 	}

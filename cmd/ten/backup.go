@@ -28,19 +28,26 @@ an instance. 'ten backup set' names the repository and the schedule first.
 'ten restore' brings data back.`,
 		Example: "  ten backup key ~/backup.key\n  ten backup set /mnt/backups --key-file ~/backup.key\n  ten backup",
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if req.WithoutRestore && !req.TakeOver {
+				return refused(cmd, errors.New("--without-restore needs --take-over"))
+			}
 			b, err := fetchWith(cmd.Context(), a, "making a backup", noLimit, (*client.Client).CreateBackup, req)
+			if isCanceled(err) {
+				a.tell("interrupted", "the backup is given up; 'ten backup ls' lists the finished ones")
+			}
 			if err != nil {
 				return err
 			}
 			err = a.printResult(b, "backup of %s: %s with %s, %s sent, %d checked", a.clockTime(b.Time),
 				counted(b.Instances, "instance"), roughly(api.Size(b.Size)), roughly(api.Size(b.Sent)), len(b.Checked))
 			if b.Problem != "" {
-				return errors.New(b.Problem)
+				return api.Errorf(api.CodeFailed, "%s", b.Problem)
 			}
 			return err
 		},
 	}
 	cmd.Flags().BoolVar(&req.TakeOver, "take-over", false, "continue the backups of another cluster, which is gone")
+	cmd.Flags().BoolVar(&req.WithoutRestore, "without-restore", false, "take over although its data were not restored and are not wanted")
 	return alone(withBackupHint(cmd), a.backupKeyCommand(), a.backupSetCommand(),
 		withBackupHint(a.backupStatusCommand()), withBackupHint(a.backupListCommand()), withBackupHint(a.backupOffCommand()))
 }
@@ -115,8 +122,8 @@ value, but another repository needs its own credentials.`,
 			if err != nil {
 				return err
 			}
-			defer a.noteBackups(cmd.Context())
-			return a.printResult(set, "backups go to %s; schedule %s, keep %s", set.To, set.Schedule, set.Keep)
+			defer a.noteBackups(cmd.Context(), set)
+			return a.printResult(set, "backups go to %s; schedule %s, keep %s", set.To, set.Schedule, keepInWords(set.Keep))
 		},
 	}
 	f := cmd.Flags()
@@ -133,9 +140,21 @@ value, but another repository needs its own credentials.`,
 	return cmd
 }
 
+func keepInWords(rule string) string {
+	keep, err := backup.ParseKeep(rule)
+	if err != nil { // a newer server's rule
+		return rule
+	}
+	return rule + " (" + keep.Words() + ")"
+}
+
 // noteBackups says what the repository holds. A mistyped place would otherwise look like the old one.
-func (a *app) noteBackups(ctx context.Context) {
+func (a *app) noteBackups(ctx context.Context, set *api.BackupPlan) {
 	if a.json {
+		return
+	}
+	if set.Status.Created {
+		a.note("made a NEW, empty repository: if you expected backups there, check the path and the mount")
 		return
 	}
 	switch all, err := fetchWith(ctx, a, "listing backups", waitTime, (*client.Client).Backups, ""); {
@@ -184,10 +203,12 @@ func (a *app) backupStatusCommand() *cobra.Command {
 			return a.printPairs(len("repository "), [][2]string{
 				{"repository", p.To},
 				{"schedule", p.Schedule},
-				{"keep", p.Keep},
+				{"keep", keepInWords(p.Keep)},
 				{"complete", a.clockTime(s.CompleteAt)},
 				{"next", a.clockTime(s.NextAt)},
 				{"restoring", restoring},
+				{"stuck", strings.Join(refNames(s.Stuck), " ")},
+				{"damaged", strings.Join(s.Damaged, ", ")},
 				{"problem", s.Problem},
 			})
 		},
@@ -207,6 +228,9 @@ func (a *app) backupListCommand() *cobra.Command {
 			none := "no backups; 'ten backup' makes one"
 			if len(args) > 0 {
 				none = "no backup has data of " + args[0] + "; 'ten storage ls' lists the instances and their backups"
+			}
+			if n := len(all); n > 0 && len(all[n-1].Missing) > 0 && !a.json {
+				defer a.note("the newest backup lacks %s", cleanText(strings.Join(all[n-1].Missing, ", ")))
 			}
 			return printRows(a, all, none, func(all []*api.Backup) *table {
 				t := &table{columns: []column{{title: "TIME"}, {title: "AGE", right: true}, {title: "DATA"}}}

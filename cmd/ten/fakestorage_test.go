@@ -97,6 +97,7 @@ func routeBackups(mux *http.ServeMux) {
 		var p api.BackupPlan
 		_ = json.NewDecoder(r.Body).Decode(&p)
 		p.SetDefaults()
+		p.Status.Created = p.To == "/copy"
 		answer(w, p)
 	})
 }
