@@ -64,6 +64,8 @@ func TestBackup(t *testing.T) {
 	acctest.Run(t,
 		refused("to = \"sftp://u:p@127.0.0.1/d\"\nkeep = \"7\\td\"\nschedule = \"often\"", `(?s)(Invalid (to|keep|schedule|host_key).*){4}`),
 		refused(fmt.Sprintf("to = %q", t.TempDir()), "Missing key_wo"),
+		refused(`to = "vault"`, "Invalid to"),
+		refused(fmt.Sprintf("to = %q\nkey_wo = \"backup.key\"\nprivate_key_wo = \"id\"", t.TempDir()), `(?s)Invalid key_wo.*Invalid private_key_wo|Invalid private_key_wo.*Invalid key_wo`),
 		step("a", 1), step("a", 2), step("b", 2),
 	)
 	if _, err := c.Client.BackupPlan(t.Context()); !managed.IsCode(err, api.CodeNotFound) {

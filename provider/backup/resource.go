@@ -58,13 +58,16 @@ func (m *Model) Expand(context.Context) (*api.BackupPlan, diag.Diagnostics) {
 	return p, nil
 }
 
-// Flatten implements managed.Model.
-func (m *Model) Flatten(_ context.Context, p *api.BackupPlan) diag.Diagnostics {
+// Flatten implements managed.Model. It warns of a new repository, because only it sees the answer to a create.
+func (m *Model) Flatten(_ context.Context, p *api.BackupPlan) (diags diag.Diagnostics) {
+	if p.Status.Created {
+		diags.AddWarning("A new repository was made", p.To+" had no repository. If you expected backups there, check the path and the mount.")
+	}
 	m.ID, m.To = types.StringValue(onlyID), types.StringValue(p.To)
 	m.Endpoint, m.Region = managed.Text(m.Endpoint, p.Endpoint), managed.Text(m.Region, p.Region)
 	m.HostKey = managed.Text(m.HostKey, p.HostKey)
 	m.Schedule, m.Keep = types.StringValue(p.Schedule), types.StringValue(p.Keep)
-	return nil
+	return diags
 }
 
 // New returns the resource.
@@ -152,8 +155,8 @@ func secrets(ctx context.Context, s managed.Secrets[api.BackupPlan]) diag.Diagno
 		Key:        typed.Text(m.KeyWO.ValueString()),
 		AccessKey:  typed.Text(m.AccessKeyWO.ValueString()),
 		SecretKey:  typed.Text(m.SecretKeyWO.ValueString()),
-		Password:   m.PasswordWO.ValueString(),
-		PrivateKey: m.PrivateKeyWO.ValueString(),
+		Password:   strings.TrimRight(typed.Decode(m.PasswordWO.ValueString()), "\r\n"), // its blanks may count
+		PrivateKey: typed.Decode(m.PrivateKeyWO.ValueString()),
 	}
 	return diags
 }
@@ -167,14 +170,21 @@ func warnOfProblem(_ context.Context, _ *client.Client, before, _ *Model, p *api
 	return diags
 }
 
-// plan refuses a new backup plan without a key.
+// plan refuses a new backup plan without a key, and a text that is no key. No error repeats the text.
 func plan(ctx context.Context, p managed.Planning[Model]) {
-	var key types.String
-	at, diags := path.Root("key_wo"), &p.Response.Diagnostics
-	diags.Append(p.Request.Config.GetAttribute(ctx, at, &key)...)
-	if p.State == nil && key.IsNull() {
-		diags.AddAttributeError(at, "Missing key_wo", "Backups need a key. Make one with `age-keygen -o backup.key`, and keep it outside the cluster.")
+	var m Model
+	diags := &p.Response.Diagnostics
+	diags.Append(p.Request.Config.Get(ctx, &m)...)
+	if p.State == nil && m.KeyWO.IsNull() {
+		diags.AddAttributeError(path.Root("key_wo"), "Missing key_wo", "Backups need a key. Make one with `ten backup key backup.key`, and keep it outside the cluster.")
 	}
+	wantKey := func(name string, value types.String, mark, example string) {
+		if text := value.ValueString(); text != "" && !strings.Contains(typed.Decode(text), mark) {
+			diags.AddAttributeError(path.Root(name), "Invalid "+name, "The value must be the key itself, which contains "+mark+". Read it from its file: `file(\""+example+"\")`.")
+		}
+	}
+	wantKey("key_wo", m.KeyWO, "AGE-SECRET-KEY-1", "backup.key")
+	wantKey("private_key_wo", m.PrivateKeyWO, "PRIVATE KEY", "id_ed25519")
 }
 
 func resourceSchema() schema.Schema {
@@ -201,15 +211,15 @@ func resourceSchema() schema.Schema {
 			"region":   schema.StringAttribute{Optional: true, MarkdownDescription: "The bucket's region. By default the storage is asked."},
 			"host_key": schema.StringAttribute{Optional: true, MarkdownDescription: "The server's public key or its `SHA256:` fingerprint. SFTP needs it."},
 			"schedule": withDefault(api.DefaultBackupSchedule, "When backups are made: a schedule like a job's, in UTC, or `manual`."),
-			"keep":     withDefault(api.DefaultBackupKeep, "How many hours, days, weeks, months and years (`y`) keep their last backup. A bare number keeps that many of the newest."),
-			"key_wo": secret("The key that encrypts the repository, as `age-keygen` writes it. A repository keeps its first key. " +
+			"keep":     withDefault(api.DefaultBackupKeep, "How many hours, days, weeks, months (`m`) and years (`y`) keep their last backup. A bare number keeps that many of the newest."),
+			"key_wo": secret("The key that encrypts the repository, as `ten backup key` or `age-keygen` writes it. A repository keeps its first key. " +
 				"**Keep a copy outside the cluster**: nothing can be restored without it, and Terraform does not store it."),
 			"access_key_wo":  secret("The access key for S3."),
 			"secret_key_wo":  secret("The secret key for S3."),
-			"password_wo":    secret("The password for SFTP."),
+			"password_wo":    secret("The password for SFTP. Line ends at its end don't count."),
 			"private_key_wo": secret("The SSH key for SFTP, without a passphrase."),
 			"secrets_wo_version": schema.Int64Attribute{
-				Optional: true, MarkdownDescription: "Change it to send new credentials. Any other change sends them too.",
+				Optional: true, MarkdownDescription: "Change it to send `key_wo` and the credentials again. Any other change sends them too.",
 			},
 			"timeouts": managed.TimeoutsAttribute(),
 		},

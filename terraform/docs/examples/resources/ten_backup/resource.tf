@@ -1,7 +1,7 @@
 resource "ten_backup" "main" {
   to     = "/mnt/backups"
   keep   = "10 24h 7d 4w 12m"
-  key_wo = file("backup.key") # from `age-keygen -o backup.key`
+  key_wo = file("backup.key") # from `ten backup key backup.key`
 
   # For a bucket instead of a shared directory:
   #   to            = "s3://backups/ten"
