@@ -186,7 +186,7 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 	if s.node, err = node.Open(ctx, s.nodeConfig(s.uncounted())); err != nil {
 		return err
 	}
-	s.openDoors(before)
+	s.openDoors(before) //nolint:contextcheck // each handshake has its own
 	s.serve()
 	if err := before.confirm(); err != nil {
 		s.opts.Logger.Warn("the predecessor does not hear that this server serves", "error", err)

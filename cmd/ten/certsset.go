@@ -34,7 +34,8 @@ var acmeFlags = map[string]string{ //nolint:gosec // names, no secrets
 func dnsProviders(context.Context) []string { return slices.Sorted(maps.Keys(api.DNSProviders())) }
 
 func (a *app) certsSetCommand() *cobra.Command {
-	var t config.TLS
+	var cfg config.Config
+	t := &cfg.TLS
 	help, variables := certsSetHelp, api.DNSProviders()
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		help += "\n" + wrap(strings.Join(variables[name], " "), 80, "  "+name+strings.Repeat(" ", max(1, 14-len(name))), strings.Repeat(" ", 16))
@@ -44,7 +45,7 @@ func (a *app) certsSetCommand() *cobra.Command {
 		Example: `  ten certs set --email ops@example.com
   ten certs set --dns-provider cloudflare --dns-env-file cloudflare.env
   ten certs set --staging=false`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.setCertificates(cmd, &t) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.setCertificates(cmd, &cfg) },
 	}
 	f := cmd.Flags()
 	f.StringVar(&t.ACMEEmail, "email", "", "contact `address` for the authority; needed the first time")
@@ -55,7 +56,7 @@ func (a *app) certsSetCommand() *cobra.Command {
 	f.StringVar(&t.EABKeyFile, "eab-key-file", "", "`file` with the key of that binding")
 	f.StringVar(&t.DNSProvider, "dns-provider", "", "`name` of the domain's DNS provider; wildcards then cover all instances")
 	f.StringVar(&t.DNSEnvFile, "dns-env-file", "", "`file` with that provider's variables, as NAME=VALUE")
-	f.StringSliceVar(&t.Resolvers, "resolver", nil, "`addresses` of name servers to ask in the place of the system's")
+	f.StringSliceVar(&cfg.Resolvers, "resolver", nil, "`addresses` of name servers to ask in the place of the system's")
 	f.BoolVar(&t.SkipCheck, "skip-check", false, "order without checking that a host's addresses lead to the cluster")
 	for _, name := range []string{"acme-ca", "eab-key-file", "dns-env-file"} {
 		must(cmd.MarkFlagFilename(name))
@@ -81,12 +82,12 @@ func checkCertsFlags(t *config.TLS, given func(flag string) bool) error {
 	}
 }
 
-func (a *app) setCertificates(cmd *cobra.Command, t *config.TLS) error {
+func (a *app) setCertificates(cmd *cobra.Command, cfg *config.Config) error {
 	given := cmd.Flags().Changed
-	if err := checkCertsFlags(t, given); err != nil {
+	if err := checkCertsFlags(&cfg.TLS, given); err != nil {
 		return refused(cmd, err)
 	}
-	asked, err := t.ACME()
+	asked, err := cfg.ACME()
 	if err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ type nameCheck struct {
 // checkNames looks up the domain, and a name that only a wildcard record answers.
 func checkNames(ctx context.Context, cfg *config.Config) []api.Capability {
 	t := &cfg.TLS
-	c := nameCheck{resolver: resolverAt(t.Resolvers), own: ownAddresses(), public: t.ACMEEmail != "" && t.ACMEDirectory == "" && t.DNSProvider == ""}
+	c := nameCheck{resolver: resolverAt(cfg.Resolvers), own: ownAddresses(), public: t.ACMEEmail != "" && t.ACMEDirectory == "" && t.DNSProvider == ""}
 	parent := cfg.Domain
 	if len(cfg.Services) > 0 {
 		parent = cfg.Services[0].Name + "." + parent

@@ -54,6 +54,12 @@ type Config struct {
 	TLSPort  int      `json:"tls_port,omitempty"`
 	TLSNames []string `json:"tls_names,omitempty"`
 
+	// These are the lists of settings.tls. CertFiles and KeyFiles are pairs; without KeyFiles, each of
+	// CertFiles holds its key too.
+	Resolvers []string `json:"resolvers,omitempty"`
+	CertFiles []string `json:"cert_files,omitempty"`
+	KeyFiles  []string `json:"key_files,omitempty"`
+
 	TrustedProxies []string `json:"trusted_proxies,omitempty"` // networks, as netip.Prefix writes them
 
 	// ProxyProtocol lets the trusted proxies name the visitor at the beginning of a connection.

@@ -182,8 +182,9 @@ func TestFull(t *testing.T) {
 		TLS: TLS{
 			ACMEEmail: "ops@example.com", Domain: "example.com", Staging: true, ACMEDirectory: "https://ca.test/dir", ACMECAFile: filepath.Join(dir, "ca.pem"),
 			EABKeyID: "kid", EABKeyFile: filepath.Join(dir, "eab"), DNSProvider: "hetzner", DNSEnvFile: filepath.Join(dir, "dns.env"),
-			Resolvers: []string{"10.0.0.2"}, SkipCheck: true, CertFiles: []string{filepath.Join(dir, "a.crt")}, KeyFiles: []string{"/a.key"}, HSTS: api.Seconds(86400),
+			SkipCheck: true, HSTS: api.Seconds(86400),
 		},
+		Resolvers: []string{"10.0.0.2"}, CertFiles: []string{filepath.Join(dir, "a.crt")}, KeyFiles: []string{"/a.key"},
 		Cluster: Cluster{
 			Join:       []string{"10.0.0.1:7947", "node2.example.com:7000", "[::1]:7947"},
 			SecretFile: filepath.Join(dir, "secret"), BootstrapExpect: 3, NodeName: "one", PeerPort: 7001, GossipPort: 7002, Vote: true, FixedPeerPort: true, FixedGossipPort: true,

@@ -125,7 +125,7 @@ func (l *loader) resolveSetting(dir, name string) {
 	if path != nil && *path != "" {
 		*path = l.abs(dir, *path)
 	}
-	paths := map[string][]string{"tls.cert_files": t.CertFiles, "tls.key_files": t.KeyFiles}[name]
+	paths := map[string][]string{"tls.cert_files": c.CertFiles, "tls.key_files": c.KeyFiles}[name]
 	for i := range paths {
 		paths[i] = l.abs(dir, paths[i])
 	}

@@ -21,7 +21,7 @@ const (
 	publicTLSPort  = 443
 )
 
-// TLS is settings.tls.
+// TLS is settings.tls. Its lists are fields of [Config], so that it stays comparable.
 type TLS struct {
 	Enabled   bool   `json:"enabled"`
 	ACMEEmail string `json:"acme_email,omitempty"`
@@ -29,19 +29,15 @@ type TLS struct {
 	Staging   bool   `json:"staging,omitempty"`
 
 	// These complete an [api.ACME]. Its secrets are in files.
-	ACMEDirectory string   `json:"acme_directory,omitempty"`
-	ACMECAFile    string   `json:"acme_ca_file,omitempty"`
-	EABKeyID      string   `json:"eab_key_id,omitempty"`
-	EABKeyFile    string   `json:"eab_key_file,omitempty"`
-	DNSProvider   string   `json:"dns_provider,omitempty"`
-	DNSEnvFile    string   `json:"dns_env_file,omitempty"`
-	Resolvers     []string `json:"resolvers,omitempty"`
-	SkipCheck     bool     `json:"skip_check,omitempty"`
+	ACMEDirectory string `json:"acme_directory,omitempty"`
+	ACMECAFile    string `json:"acme_ca_file,omitempty"`
+	EABKeyID      string `json:"eab_key_id,omitempty"`
+	EABKeyFile    string `json:"eab_key_file,omitempty"`
+	DNSProvider   string `json:"dns_provider,omitempty"`
+	DNSEnvFile    string `json:"dns_env_file,omitempty"`
+	SkipCheck     bool   `json:"skip_check,omitempty"`
 
-	// CertFiles and KeyFiles are pairs. Without KeyFiles, each of CertFiles holds its key too.
-	CertFiles []string     `json:"cert_files,omitempty"`
-	KeyFiles  []string     `json:"key_files,omitempty"`
-	HSTS      api.Duration `json:"hsts,omitempty"`
+	HSTS api.Duration `json:"hsts,omitempty"`
 }
 
 var tlsKeys = []key[Config]{
@@ -55,26 +51,27 @@ var tlsKeys = []key[Config]{
 	text("tls.eab_key_file", "file with its key", func(c *Config) *string { return &c.TLS.EABKeyFile }),
 	text("tls.dns_provider", "who hosts the domain's DNS; with it, wildcards cover all instances", func(c *Config) *string { return &c.TLS.DNSProvider }),
 	text("tls.dns_env_file", "file with that provider's variables, as NAME=VALUE", func(c *Config) *string { return &c.TLS.DNSEnvFile }),
-	list("tls.resolvers", "name servers to ask in the place of the system's", func(c *Config) *[]string { return &c.TLS.Resolvers }),
+	list("tls.resolvers", "name servers to ask in the place of the system's", func(c *Config) *[]string { return &c.Resolvers }),
 	truth("tls.skip_check", "order without checking that a host's addresses lead here", func(c *Config) *bool { return &c.TLS.SkipCheck }),
-	list("tls.cert_files", "files with certificates of your own, in PEM; read again when they change", func(c *Config) *[]string { return &c.TLS.CertFiles }),
-	list("tls.key_files", "their keys, in the same order; none: each file has its key", func(c *Config) *[]string { return &c.TLS.KeyFiles }),
+	list("tls.cert_files", "files with certificates of your own, in PEM; read again when they change", func(c *Config) *[]string { return &c.CertFiles }),
+	list("tls.key_files", "their keys, in the same order; none: each file has its key", func(c *Config) *[]string { return &c.KeyFiles }),
 	duration("tls.hsts", "seconds for which browsers are to refuse plain HTTP (Strict-Transport-Security); 0: no such header", time.Second, 0,
 		func(c *Config) *api.Duration { return &c.TLS.HSTS }),
 }
 
-// SecretFiles returns the files that programs must not see.
-func (t *TLS) SecretFiles() []string {
-	keys := t.KeyFiles
+// TLSSecretFiles returns the files of settings.tls that programs must not see.
+func (c *Config) TLSSecretFiles() []string {
+	t, keys := &c.TLS, c.KeyFiles
 	if len(keys) == 0 {
-		keys = t.CertFiles
+		keys = c.CertFiles
 	}
 	return slices.DeleteFunc(append([]string{t.EABKeyFile, t.DNSEnvFile}, keys...), func(name string) bool { return name == "" })
 }
 
 // acme returns the settings that need no file.
-func (t *TLS) acme() api.ACME {
-	a := api.ACME{Email: t.ACMEEmail, Directory: t.ACMEDirectory, EABKeyID: t.EABKeyID, DNSProvider: t.DNSProvider, Resolvers: t.Resolvers, SkipCheck: t.SkipCheck}
+func (c *Config) acme() api.ACME {
+	t := &c.TLS
+	a := api.ACME{Email: t.ACMEEmail, Directory: t.ACMEDirectory, EABKeyID: t.EABKeyID, DNSProvider: t.DNSProvider, Resolvers: c.Resolvers, SkipCheck: t.SkipCheck}
 	if t.Staging {
 		a.Directory = cmp.Or(a.Directory, api.LetsEncryptStaging)
 	}
@@ -82,9 +79,9 @@ func (t *TLS) acme() api.ACME {
 	return a
 }
 
-// ACME reads the files. Its errors hold no secret.
-func (t *TLS) ACME() (api.ACME, error) {
-	a := t.acme()
+// ACME returns where settings.tls orders certificates. It reads files, and its errors hold no secret.
+func (c *Config) ACME() (api.ACME, error) {
+	a, t := c.acme(), &c.TLS
 	ca, caErr := readTLSFile("the authority's root", t.ACMECAFile)
 	key, keyErr := readTLSFile("the key of the account binding", t.EABKeyFile)
 	env, envErr := readTLSFile("the DNS provider's variables", t.DNSEnvFile)
@@ -116,7 +113,7 @@ func readTLSFile(what, name string) (string, error) {
 }
 
 // acmeSettings maps the fields of [api.ACME] to their settings.
-var acmeSettings = map[string]string{
+var acmeSettings = map[string]string{ //nolint:gosec // names of settings
 	"email": "tls.acme_email", "directory": "tls.acme_directory", "ca": "tls.acme_ca_file", "eab_key_id": "tls.eab_key_id",
 	"secrets.eab_key": "tls.eab_key_file", "dns_provider": "tls.dns_provider", "secrets.dns": "tls.dns_env_file",
 	"resolvers": "tls.resolvers",
@@ -125,7 +122,7 @@ var acmeSettings = map[string]string{
 // checkTLS checks settings.tls, and lets it change the defaults of domain and ports.
 func (l *loader) checkTLS() {
 	c, t := l.cfg, &l.cfg.TLS
-	for _, list := range []*[]string{&t.Resolvers, &t.CertFiles, &t.KeyFiles} {
+	for _, list := range []*[]string{&c.Resolvers, &c.CertFiles, &c.KeyFiles} {
 		if len(*list) == 0 {
 			*list = nil
 		}
@@ -142,21 +139,21 @@ func (l *loader) checkTLS() {
 	} else if t.Domain != "" && !strings.EqualFold(t.Domain, c.Domain) {
 		l.notes = append(l.notes, "settings.tls.domain has no effect: the domain is "+c.Domain)
 	}
-	if len(t.KeyFiles) > 0 && len(t.KeyFiles) != len(t.CertFiles) {
-		l.addSetting("tls.key_files", strconv.Itoa(len(t.KeyFiles))+" files", "one for each of the "+strconv.Itoa(len(t.CertFiles))+" certificate files", "")
+	if len(c.KeyFiles) > 0 && len(c.KeyFiles) != len(c.CertFiles) {
+		l.addSetting("tls.key_files", strconv.Itoa(len(c.KeyFiles))+" files", "one for each of the "+strconv.Itoa(len(c.CertFiles))+" certificate files", "")
 	}
 	if t.ACMEEmail != "" {
 		l.checkACME()
-	} else if t.Staging || t.SkipCheck || t.Resolvers != nil || t.ACMEDirectory+t.ACMECAFile+t.EABKeyID+t.EABKeyFile+t.DNSProvider+t.DNSEnvFile != "" {
+	} else if t.Staging || t.SkipCheck || c.Resolvers != nil || t.ACMEDirectory+t.ACMECAFile+t.EABKeyID+t.EABKeyFile+t.DNSProvider+t.DNSEnvFile != "" {
 		l.addSetting("tls.enabled", "settings for ordering certificates, but no e-mail address", "--email or settings.tls.acme_email, too", "")
 	}
 }
 
 func (l *loader) checkACME() {
 	c, t := l.cfg, &l.cfg.TLS
-	a, err := t.acme(), error(nil)
+	a, err := c.acme(), error(nil)
 	if !l.elsewhere && !l.pushed {
-		if a, err = t.ACME(); err != nil {
+		if a, err = c.ACME(); err != nil {
 			l.addSetting("tls.enabled", "files that can't be read", "readable ones", err.Error())
 			return
 		}

@@ -12,12 +12,12 @@ const withTLS = "[settings.tls]\nenabled = true\nacme_email = \"ops@example.com\
 // The original's three keys are enough.
 func TestTLSDefaults(t *testing.T) {
 	c, _ := load(t, withTLS)
-	a, err := c.TLS.ACME()
+	a, err := c.ACME()
 	if err != nil || c.Port != 80 || c.TLSPort != 443 || c.Domain != "example.com" || a.Directory != api.LetsEncrypt {
 		t.Errorf("got ports %d and %d, %s, %+v, %v", c.Port, c.TLSPort, c.Domain, a, err)
 	}
 	c, _ = load(t, withTLS, "TENEMENT_PORT=8080", "TENEMENT_TLS_PORT=8443", "TENEMENT_TLS_STAGING=true")
-	if a, _ = c.TLS.ACME(); c.Port != 8080 || c.TLSPort != 8443 || a.Directory != api.LetsEncryptStaging {
+	if a, _ = c.ACME(); c.Port != 8080 || c.TLSPort != 8443 || a.Directory != api.LetsEncryptStaging {
 		t.Errorf("got ports %d and %d, %+v", c.Port, c.TLSPort, a)
 	}
 }
@@ -41,7 +41,7 @@ func TestDNSVariables(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if a, err := c.TLS.ACME(); err != nil || a.Secrets.DNS["DO_AUTH_TOKEN"] != "sesame" {
+		if a, err := c.ACME(); err != nil || a.Secrets.DNS["DO_AUTH_TOKEN"] != "sesame" {
 			t.Errorf("%q: got %+v, %v", env, a, err)
 		}
 	}

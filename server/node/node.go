@@ -298,7 +298,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 
 // hiddenPaths returns the paths that programs must not see: the data directory and files with secrets.
 func (n *Node) hiddenPaths() []string {
-	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLS.SecretFiles())
+	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles())
 	for _, f := range []string{n.cfg.File, n.cfg.Cluster.SecretFile, n.cfg.Cluster.TokenFile} {
 		if f != "" {
 			out = append(out, f)

@@ -63,7 +63,7 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	}
 	n.wg.Go(func() { n.certificates.Run(run) })
 	if n.cfg.TLS.Enabled && n.cfg.TLS.ACMEEmail != "" {
-		n.wg.Go(func() { n.certificates.Declare(run, n.cfg.TLS.ACME) })
+		n.wg.Go(func() { n.certificates.Declare(run, n.cfg.ACME) })
 	}
 	if declareErr != nil { // running programs are served meanwhile
 		n.wg.Go(func() { n.declareLater(run, declareErr) })

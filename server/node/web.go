@@ -64,7 +64,7 @@ func (n *Node) openCertificates(_ context.Context, opts Config) (err error) {
 	n.certificates, err = certificates.New(certificates.Config{
 		State: n.consensus, Calls: n.calls, Keyring: n.peers.Keyring, Seal: n.seal, Unseal: n.unseal,
 		Domain: n.router.Domain(), Subdomains: slices.Sorted(maps.Keys(n.cfg.Routing.Subdomain)), Knows: n.router.Knows,
-		Enabled: t.Enabled, HTTPPort: n.cfg.Port, TLSPort: n.cfg.TLSPort, CertFiles: t.CertFiles, KeyFiles: t.KeyFiles, HSTS: t.HSTS.Std(),
+		Enabled: t.Enabled, HTTPPort: n.cfg.Port, TLSPort: n.cfg.TLSPort, CertFiles: n.cfg.CertFiles, KeyFiles: n.cfg.KeyFiles, HSTS: t.HSTS.Std(),
 		Fallback: n.web.For, Version: opts.Version, Now: n.now, Logger: n.log,
 	})
 	if err != nil {
