@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/terraform-plugin-framework-timeouts/resource/timeouts"
 	"github.com/hashicorp/terraform-plugin-framework/diag"
+	"github.com/hashicorp/terraform-plugin-framework/path"
 	"github.com/hashicorp/terraform-plugin-framework/types"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -132,6 +133,9 @@ func (m *Spec) Expand(ctx context.Context) (*api.Service, diag.Diagnostics) {
 		Bundle: m.Bundle.ValueString(), Build: m.Build.ValueString(), Migrate: m.Migrate.ValueString(),
 		RolloutRules: expandRules(m.Rollout), Jobs: expandJobs(m.Jobs),
 		Source: api.SourceAPI,
+	}
+	if m.ReplicateEvery.Duration(api.DefaultReplicateEvery) == 0 { // the API would take it for the default
+		diags.AddAttributeError(path.Root("storage_replicate_every"), "Invalid storage_replicate_every", "Got zero, want 1s to 24h.")
 	}
 	canonical(s)
 	return s, diags

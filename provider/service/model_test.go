@@ -95,3 +95,11 @@ func TestCommandLine(t *testing.T) {
 		t.Errorf("another program became %s %s", m.Command, m.Args)
 	}
 }
+
+func TestReplicateEveryIsNotZero(t *testing.T) {
+	m := blank()
+	m.ReplicateEvery = units.FromDuration(m.HealthInterval, 0)
+	if _, diags := m.Expand(t.Context()); !diags.HasError() {
+		t.Error("0s passes the plan")
+	}
+}
