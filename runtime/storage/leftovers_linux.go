@@ -105,7 +105,8 @@ func (s *Store) leftovers(ctx context.Context, claim Claim) (found []api.Leftove
 		}
 		reason, busy := claim(ref)
 		busy = busy && suffix != aside // which nobody works on
-		if reason == "" {
+		// The claim is about the instance's own directory only.
+		if suffix != "" {
 			reason = beside[suffix]
 		}
 		if reason != "" && !busy {
@@ -161,7 +162,7 @@ func (s *Store) orphans(claim Claim) (found []api.Leftover) {
 	for _, dir := range dirs {
 		ref := api.Ref{Service: filepath.Base(filepath.Dir(dir)), ID: filepath.Base(dir)}
 		if reason, busy := claim(ref); reason != "" && !busy {
-			found = append(found, api.Leftover{Path: s.relative(dir), Reason: "snapshots: " + reason})
+			found = append(found, api.Leftover{Path: s.relative(dir), Reason: "snapshots that their instance has left behind; no other server has them"})
 		}
 	}
 	return found
