@@ -35,7 +35,7 @@ func (h *Health) Unwell() bool {
 	switch h.State {
 	case StateUnhealthy, StateBackoff, StateFailed:
 		return true
-	case StateAsleep, StateStopped: // the node may be lost: one line says so, not one for each instance
+	case StateAsleep, StateStopped: // thousands may wait: one line of the cluster's problems names them
 		return false
 	default:
 		return h.About != "" || h.Trouble != ""

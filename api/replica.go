@@ -27,29 +27,44 @@ type Replica struct {
 	Overdue bool `json:"overdue,omitempty"`
 	// Revision is the state's index of the last change, except to Overdue.
 	Revision uint64 `json:"revision,omitempty"`
-	// Failover is the last start of the instance from a replica.
+	// Failover is the last start of the instance from a replica, or empty after its data were lost.
 	Failover *Failover `json:"failover,omitempty"`
 }
 
 // Ref returns the name of the instance.
 func (r *Replica) Ref() Ref { return Ref{Service: r.Service, ID: r.ID} }
 
-// Failover says that an instance went on from a replica, because the server with its data was lost.
+// Failover says that an instance went on from a replica or empty, because its data were lost.
 type Failover struct {
 	At      time.Time `json:"at"`
-	From    string    `json:"from"`     // name of the lost server, or its id after a removal
-	TakenAt time.Time `json:"taken_at"` // of the replica
+	From    string    `json:"from"`              // name of the server that had the data; empty after its removal
+	Node    string    `json:"node,omitempty"`    // id of that server
+	TakenAt time.Time `json:"taken_at,omitzero"` // of the replica; zero after an empty start
 	// Overdue is [Replica.Overdue] at that time.
 	Overdue bool `json:"overdue,omitempty"`
 }
 
+// Empty reports whether the instance went on without a replica.
+func (f *Failover) Empty() bool { return f.TakenAt.IsZero() }
+
 // String says how old the replica was.
 func (f *Failover) String() string {
-	text := fmt.Sprintf("lost its server %s, and went on from a replica that was %s old", f.From, max(0, f.At.Sub(f.TakenAt)).Round(time.Second))
+	text := "lost its data on " + cmp.Or(f.From, "a removed server")
+	if f.Empty() {
+		return text + ", and started empty"
+	}
+	text += fmt.Sprintf(", and went on from a replica that was %s old", max(0, f.At.Sub(f.TakenAt)).Round(time.Second))
 	if f.Overdue {
 		text += " and overdue: any later writes are missing"
 	}
 	return text
+}
+
+// Stranded reports whether an instance sleeps or is stopped, and could not start now: its node is lost,
+// or its data have not arrived.
+func (i *Instance) Stranded() bool {
+	s, o := i.State(), i.Observed
+	return (s == StateAsleep || s == StateStopped) && o != nil && (o.Trouble == TroubleLost || i.DataAt() != i.Node && o.Reason != "")
 }
 
 // ReplicateEvery returns StorageReplicateEvery or its default.

@@ -160,6 +160,8 @@ type Storage struct {
 	Replica *Replica `json:"replica,omitempty"`
 	// ReplicaAge is for how long the data may have had changes that no replica has.
 	ReplicaAge Duration `json:"replica_age,omitempty"`
+	// ReplicaBad says that the instance has failed to go on from the replica.
+	ReplicaBad bool `json:"replica_bad,omitempty"`
 	// Backup is only in the list of all instances. It is absent without a plan or without data.
 	Backup *StorageBackup `json:"backup,omitempty"`
 	// Unmeasured says that no server answered for the instance. Path and Used are then unknown.

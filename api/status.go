@@ -17,7 +17,8 @@ type Telemetry struct {
 	Index      uint64        `json:"index"`
 	Services   int           `json:"services"`
 	Instances  int           `json:"instances"`
-	ByState    map[State]int `json:"by_state"` // instances in each state; absent means 0
+	ByState    map[State]int `json:"by_state"`           // instances in each state; absent means 0
+	Stranded   int           `json:"stranded,omitempty"` // instances at rest that could not start now
 	Goroutines int           `json:"goroutines"`
 	HeapInUse  Size          `json:"heap_in_use"`
 	// Metrics holds every tenement_* metric of /metrics, summed over its labels;

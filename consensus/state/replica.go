@@ -19,10 +19,28 @@ func (v *View) Replica(ref api.Ref) (*api.Replica, bool) { return v.replicas.get
 // Replicas yields every record, ordered by service and id.
 func (v *View) Replicas() iter.Seq[*api.Replica] { return v.replicas.all() }
 
-// FailedOver reports whether an instance has gone on from a replica.
-func (v *View) FailedOver(ref api.Ref) bool {
-	r, ok := v.replicas.get(ref)
-	return ok && r.Failover != nil
+// LastFailover tells an instance's last failover from earlier ones; "" for none.
+func (v *View) LastFailover(ref api.Ref) string {
+	if r, ok := v.replicas.get(ref); ok && r.Failover != nil {
+		return r.Failover.At.UTC().Format(time.RFC3339Nano)
+	}
+	return ""
+}
+
+// backupPlan is the name under which package backups seals its plan.
+const backupPlan = "backup-plan"
+
+// OrRestore returns advice to append to a message about lost data; "" if no backups were ever set. at
+// is when the instance started empty, because later backups hold that; zero if it has not.
+func (v *View) OrRestore(ref api.Ref, at time.Time) string {
+	switch _, ok := v.Sealed(backupPlan); {
+	case !ok:
+		return ""
+	case at.IsZero():
+		return "; 'ten restore " + ref.String() + "' takes its data from a backup, with --at from an earlier one"
+	default:
+		return "; 'ten restore " + ref.String() + " --at " + at.Add(-time.Second).UTC().Format(time.RFC3339) + "' takes its data from a backup"
+	}
 }
 
 // Holders returns the members that keep a replica of an instance, without the node that has its data.
@@ -52,11 +70,15 @@ func (v *View) ReplicaAt(i *api.Instance) string {
 // WaitsFor is [api.WaitsFor] for an instance that may have a replica.
 func (v *View) WaitsFor(i *api.Instance, n *api.Node) string {
 	waits := "waits for " + n.Name + ", which has its data and is " + string(n.Status)
+	restore := "" // helps only if the instance may leave its node
+	if s, ok := v.Service(i.Service); ok && n.Status == api.NodeDown && i.Pin != n.ID && s.Disconnect() != api.DisconnectKeep {
+		restore = v.OrRestore(i.Ref(), time.Time{})
+	}
 	switch holders := v.Holders(i); {
-	case len(holders) == 0:
-		return api.WaitsFor(n)
+	case len(holders) == 0 || n.ID != i.DataAt(): // n is the last holder
+		return api.WaitsFor(n) + restore
 	case !slices.ContainsFunc(holders, (*api.Node).Reachable):
-		return waits + ", or for " + holders[0].Name + ", which has its replica: start one of them again"
+		return waits + ", or for " + holders[0].Name + ", which has its replica: start one of them again" + restore
 	case i.Pin == n.ID:
 		return waits + ": start that server again; only without its pin can it go on from its replica"
 	default:
@@ -138,26 +160,53 @@ func (d *data) replicates(service string) bool {
 // checkReplica empties the record of an instance that is about to be stored with other data. A
 // finished fetch brings the same data to another node, unless there were none to fetch.
 func (t *txn) checkReplica(i *api.Instance) {
-	if _, ok := t.replicas.get(i.Ref()); !ok {
-		return
-	}
 	was, ok := t.instances.get(i.Ref())
 	if !ok || was.DataAt() == i.DataAt() {
 		return
 	}
 	fetched := i.DataNode == "" && i.Node == was.Node && i.Generation == was.Generation
-	if !fetched || i.Observed == nil || i.Observed.NoData {
-		t.replicas = t.replicas.put(&api.Replica{Service: i.Service, ID: i.ID, Revision: t.at})
+	if fetched && i.Observed != nil && !i.Observed.NoData {
+		return
+	}
+	next := &api.Replica{Service: i.Service, ID: i.ID, Revision: t.at}
+	if fetched && i.Observed != nil {
+		next.Failover = t.emptyStart(was)
+	}
+	if _, ok := t.replicas.get(i.Ref()); ok || next.Failover != nil {
+		t.replicas = t.replicas.put(next)
+	}
+	if next.Failover != nil {
+		t.emit(api.Event{Type: api.EventInstanceFailover, Key: i.Ref().String(), Instance: i, Failover: next.Failover})
 	}
 }
 
+// emptyStart describes the loss of an instance whose fetch has brought nothing. It returns nil unless
+// the instance had data on a node that is lost.
+func (t *txn) emptyStart(was *api.Instance) *api.Failover {
+	s, ok := t.services.get(was.Service)
+	_, backup := api.BackupPicture(was.DataNode)
+	if !ok || t.stateVersion < 5 || !was.HasData(s.spec) || backup || was.DataNode == api.DataNone {
+		return nil
+	}
+	f := &api.Failover{At: t.now, Node: was.DataNode}
+	if n, member := t.nodes.get(was.DataNode); member {
+		if f.From = n.spec.Name; n.spec.Reachable() {
+			return nil
+		}
+	}
+	return f
+}
+
 // dropReplicas removes the records of a service that wants no replicas. They would grow old unnoticed.
+// A record of nothing but an empty start stays.
 func (t *txn) dropReplicas(s *api.Service) {
 	if s.StorageReplicas > 0 || t.replicas.len == 0 {
 		return
 	}
 	for r := range ofService(t.replicas, s.Name) {
-		t.replicas = t.replicas.delete(r.Ref())
+		if r.Picture != "" || r.Failover == nil || !r.Failover.Empty() {
+			t.replicas = t.replicas.delete(r.Ref())
+		}
 	}
 }
 

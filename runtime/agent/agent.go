@@ -109,6 +109,7 @@ func (a *Agent) open() (err error) {
 	if a.transfers, err = openTransfers(a.cfg.RunDir, a.data, a.cfg.Storage); err != nil {
 		return err
 	}
+	a.transfers.sent.stamp = a.cfg.LastFailover
 	if a.changes, err = openChanges(a.cfg.RunDir, a.cfg.MaxStarts); err != nil {
 		return err
 	}

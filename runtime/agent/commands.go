@@ -153,13 +153,14 @@ func (a *Agent) clearCommand(ctx context.Context, r *records.Record) error {
 }
 
 // reportData reports anew whether an instance has data. It counts as having some while a command runs.
-func (a *Agent) reportData(ref api.Ref) {
+// used is as for noData.
+func (a *Agent) reportData(ref api.Ref, used bool) {
 	if _, err := a.commandService(ref); err != nil || !a.isRecovered() {
 		return
 	}
 	_ = a.post(ref, func(s *supervisor) { // fails only for an instance that has gone, or a closing agent
 		if s.run == nil && s.m.DataOn == "" {
-			s.noData = a.cfg.Storage.NoData(ref)
+			s.noData = a.noData(ref, used)
 		}
 		s.sync()
 	})

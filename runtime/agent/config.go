@@ -109,8 +109,11 @@ type Config struct {
 	// Hindrance says what else holds a running program back, and what to do; "" for nothing. It may be
 	// nil.
 	Hindrance func(api.Ref) string
-	// FailedOver reports whether an instance has gone on from a replica. It may be nil.
-	FailedOver func(api.Ref) bool
+	// LastFailover tells an instance's last failover from earlier ones; "" for none. It may be nil.
+	LastFailover func(api.Ref) string
+	// CheckMissing returns an error if an instance's data have vanished from this node while a replica
+	// has them. The instance then does not start. It may be nil.
+	CheckMissing func(context.Context, api.Ref) error
 	// AwaitReplica waits, for a bounded time, until the replicas of an instance have its present data. It
 	// may be nil.
 	AwaitReplica func(context.Context, api.Ref)
@@ -149,8 +152,11 @@ func (c *Config) setDefaults() error {
 	if c.Hindrance == nil {
 		c.Hindrance = func(api.Ref) string { return "" }
 	}
-	if c.FailedOver == nil {
-		c.FailedOver = func(api.Ref) bool { return false }
+	if c.LastFailover == nil {
+		c.LastFailover = func(api.Ref) string { return "" }
+	}
+	if c.CheckMissing == nil {
+		c.CheckMissing = func(context.Context, api.Ref) error { return nil }
 	}
 	if c.Getenv == nil {
 		c.Getenv = os.Getenv

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"os"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,18 +62,24 @@ func TestSent(t *testing.T) {
 }
 
 // TestSentCopyOutlivesAFailover: the node that got the copy may have died before it made a replica.
+// A failover before the copy was sent keeps nothing.
 func TestSentCopyOutlivesAFailover(t *testing.T) {
-	inBubble(t, func(t *testing.T, n *node) {
-		n.put(plain)
-		n.copy(t, ref1)
-		n.open((&fakeData{}).config, func(c *Config) { c.FailedOver = func(api.Ref) bool { return true } })
-		n.agent.Sent(ref1)
-		n.arrive(ref1, 3)
-		time.Sleep(time.Second)
-		if left := n.leftovers(t); n.who(ref1) != "theirs" || len(left) != 1 {
-			t.Errorf("it has %q, left are %v", n.who(ref1), left)
-		}
-	})
+	for last, want := range map[string]int{"before": 0, "after": 1} {
+		inBubble(t, func(t *testing.T, n *node) {
+			var failover atomic.Value
+			failover.Store("before")
+			n.put(plain)
+			n.copy(t, ref1)
+			n.open((&fakeData{}).config, func(c *Config) { c.LastFailover = func(api.Ref) string { return failover.Load().(string) } })
+			n.agent.Sent(ref1)
+			failover.Store(last)
+			n.arrive(ref1, 3)
+			time.Sleep(time.Second)
+			if left := n.leftovers(t); n.who(ref1) != "theirs" || len(left) != want {
+				t.Errorf("failover %s the sending: it has %q, left are %v", last, n.who(ref1), left)
+			}
+		})
+	}
 }
 
 // TestArrivedAndLeft: what came here from elsewhere and sleeps keeps its data when it moves on,

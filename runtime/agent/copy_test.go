@@ -34,8 +34,8 @@ func TestUnusedCopy(t *testing.T) {
 					n.open(d.config)
 				}
 				time.Sleep(time.Minute)
-				if n.who(ref1) != "theirs" || n.agent.WasSent(ref1) == c.used {
-					t.Errorf("data %q, a copy: %t", n.who(ref1), n.agent.WasSent(ref1))
+				if n.who(ref1) != "theirs" || n.agent.IsCopy(ref1) == c.used {
+					t.Errorf("data %q, a copy: %t", n.who(ref1), n.agent.IsCopy(ref1))
 				}
 			})
 		})

@@ -66,7 +66,7 @@ func (a *Agent) beginCommand(c *command, run func()) bool {
 		defer runtime.UnlockOSThread()
 		run()
 		a.commands.remove(c)
-		a.reportData(c.ref)
+		a.reportData(c.ref, c.usesData.Load())
 		close(c.ended)
 	})
 	return true
@@ -87,7 +87,7 @@ func (a *Agent) runCommand(ctx context.Context, c *command, t Task, files *stdio
 	if a.pauses.of(c.ref) != nil {
 		return nil, 0, errCommandPaused
 	}
-	a.reportData(c.ref)
+	a.reportData(c.ref, false)
 	x, err := a.prepareCommand(ctx, c, t)
 	if err != nil {
 		return nil, 0, notStarted(c.ref, err)

@@ -73,8 +73,8 @@ func (s *supervisor) fetch() {
 	s.cancelFetch = s.inBackground(func(ctx context.Context) {
 		if f.run(ctx) == nil {
 			inPhase(func() {
-				s.dataHere = placement
-				if strings.HasPrefix(s.m.Reason, f.what()) { // that is over
+				s.dataHere, s.noData = placement, s.agent.noData(s.ref, false) // so the cluster learns of an empty start
+				if strings.HasPrefix(s.m.Reason, f.what()) {                   // that is over
 					s.m.Reason = ""
 				}
 			})
@@ -192,16 +192,22 @@ func (f *fetch) attempt(ctx context.Context) error {
 	return f.finish()
 }
 
-// finish puts the fetched data in their place. Data from a backup or a replica may be older than a copy
-// that this node once sent away, so that copy is set aside instead of removed.
+// finish puts the fetched data in their place. They may be older than a copy that this node once sent
+// away, if they come from a backup or have been through a failover since. That copy is then set aside.
 func (f *fetch) finish() error {
-	if strings.HasPrefix(f.from, api.DataInBackup) || f.agent.cfg.FailedOver(f.ref) {
+	if strings.HasPrefix(f.from, api.DataInBackup) || !f.agent.IsCopy(f.ref) {
 		if err := f.agent.transfers.sent.set(f.ref, false); err != nil {
 			return err
 		}
 	}
 	return f.agent.transfers.finish(f.ref, f.generation)
 }
+
+// IsCopy reports whether another node was sent the data here, and no failover has lost them since.
+func (a *Agent) IsCopy(ref api.Ref) bool { return a.transfers.sent.fresh(ref) }
+
+// Unsent says that the data here are about to be swapped for some that no other node has.
+func (a *Agent) Unsent(ref api.Ref) error { return a.transfers.sent.set(ref, false) }
 
 // startHere has the instance start with what is here if it keeps its data, and else with nothing.
 func (f *fetch) startHere() error {
@@ -229,6 +235,6 @@ func (f *fetch) goWithout(cause error) error {
 	}
 	f.agent.cfg.Logger.Error("AN INSTANCE GOES ON "+strings.ToUpper(with)+"; should its former node come back, the newest are still there",
 		"instance", f.ref, "former_node", f.from, "error", cause)
-	f.say(fmt.Sprintf("goes on %s; the newest were on node %s: %v", with, f.from, cause))
+	f.say(fmt.Sprintf("goes on %s: %v", with, cause))
 	return nil
 }

@@ -24,6 +24,7 @@ type run struct {
 	// noData is set while the run is known to have stored nothing; stored is called when it has.
 	noData atomic.Bool
 	stored func()
+	empty  bool // it began without data
 	// freezes counts freezes and thaws, so it is odd while the program is frozen.
 	freezes atomic.Uint64
 
@@ -82,6 +83,7 @@ func (s *supervisor) do(a action, ev event) {
 
 // launch has the program started; the answer comes through s.launched.
 func (s *supervisor) launch() {
+	s.noteVanished()
 	svc, fit, err := s.m.Service, s.fitting(), cmp.Or(s.incomplete, s.unfetched)
 	s.revision, s.sum, s.checked, s.hits = svc.Revision, specSum(svc), svc.Revision, limits.Hits{}
 	s.hindered, s.settings = "", s.instance.SettingsRevision()
@@ -125,7 +127,10 @@ func (s *supervisor) onLaunched(r launchResult) {
 	}
 	switch {
 	case r.err == nil:
-		s.exitCode = nil
+		if s.startsEmpty && s.run.empty {
+			s.run.note = joinReasons(reasonVanished, s.run.note)
+		}
+		s.exitCode, s.startsEmpty = nil, false
 		s.refreshView()
 		s.handle(onStarted, "")
 	case errors.Is(r.err, driver.ErrUnsupported):
@@ -244,6 +249,11 @@ func (a *Agent) start(ctx context.Context, drv driver.Driver, svc *api.Service, 
 
 // prepareData makes the data directory. Data that were to be removed go first.
 func (a *Agent) prepareData(ctx context.Context, ref api.Ref, svc *api.Service) error {
+	if svc.StorageReplicas > 0 && a.cfg.Storage.NoData(ref) {
+		if err := a.cfg.CheckMissing(ctx, ref); err != nil {
+			return err
+		}
+	}
 	if err := a.transfers.setKnown(ref); err != nil { // what is written from now on must not pass for a copy
 		return fmt.Errorf("prepare program: %w", err)
 	}
@@ -388,13 +398,16 @@ func (s *supervisor) onExited() {
 // putAway frees what the run held, also after a start that failed.
 func (s *supervisor) putAway(purge bool) {
 	r, removed := s.run, s.m.Next == toGone
+	ran := r != nil && r.rec.Handle != nil
 	if r != nil && s.m.DataOn == "" {
-		s.noData = r.noData.Load()
+		if s.noData = r.noData.Load(); ran && !removed {
+			s.noteVanished()
+		}
 	}
 	s.run = nil
 	s.during(func(context.Context) func() {
 		s.agent.putAway(s.ref, r, purge, removed)
-		noData := s.agent.cfg.Storage.NoData(s.ref) // it may have stored something at its end
+		noData := s.agent.noData(s.ref, ran) // it may have stored something at its end
 		return func() {
 			if s.m.DataOn == "" {
 				s.noData = noData

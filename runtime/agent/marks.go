@@ -14,12 +14,14 @@ import (
 	"github.com/tenement-fleet/tenement/internal/durable"
 )
 
-// marks is a set of instances that outlives ten: a directory with an empty file for each.
+// marks is a set of instances that outlives ten: a directory with a file for each.
 // An instance's mark is changed by one goroutine at a time.
 type marks struct {
 	dir    string
 	suffix string // of the files' names; no id has a dot
 	synced bool   // a mark survives a power cut, too
+	// stamp returns the content of a new mark. It may be nil.
+	stamp func(api.Ref) string
 
 	mu  sync.Mutex
 	all map[api.Ref]bool
@@ -49,6 +51,21 @@ func (m *marks) has(ref api.Ref) bool {
 	return m.all[ref]
 }
 
+// fresh reports whether the instance has a mark with the present stamp.
+func (m *marks) fresh(ref api.Ref) bool {
+	stamp, err := os.ReadFile(m.path(ref))
+	return err == nil && string(stamp) == m.stampOf(ref)
+}
+
+func (m *marks) stampOf(ref api.Ref) string {
+	if m.stamp == nil {
+		return ""
+	}
+	return m.stamp(ref)
+}
+
+func (m *marks) path(ref api.Ref) string { return filepath.Join(m.dir, ref.String()+m.suffix) }
+
 func (m *marks) list() map[api.Ref]bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -60,10 +77,10 @@ func (m *marks) set(ref api.Ref, marked bool) error {
 	if m.has(ref) == marked {
 		return nil
 	}
-	name := filepath.Join(m.dir, ref.String()+m.suffix)
+	name := m.path(ref)
 	var err error
 	if marked {
-		err = os.WriteFile(name, nil, 0o600)
+		err = os.WriteFile(name, []byte(m.stampOf(ref)), 0o600)
 	} else if err = os.Remove(name); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -22,8 +22,30 @@ func (s *supervisor) newRun(rec records.Record) *run {
 // watchData finds out whether a run begins without data, and watches for the first ones.
 func (a *Agent) watchData(r *run) {
 	r.noData.Store(true) // first: it may be over as soon as it is watched
-	if !a.cfg.Storage.WatchData(r.rec.Ref, r.stored) {
+	if r.empty = a.cfg.Storage.WatchData(r.rec.Ref, r.stored); !r.empty {
 		r.noData.Store(false)
+	}
+}
+
+// noData reports whether an instance at rest has nothing to keep. Missing data still count while a
+// replica has them. used says that a program or a command has just ended, and may have emptied the
+// directory itself.
+func (a *Agent) noData(ref api.Ref, used bool) bool {
+	return a.cfg.Storage.NoData(ref) && (used && a.transfers.exists(dataPath(ref)) || a.cfg.CheckMissing(a.ctx, ref) == nil)
+}
+
+const reasonVanished = "started empty, because its data directory was missing"
+
+// vanished reports whether an instance has run and stored data, and has no directory now.
+func (s *supervisor) vanished() bool {
+	return !s.noData && s.revision != 0 && s.m.Service.Persist() && !s.agent.transfers.exists(dataPath(s.ref))
+}
+
+// noteVanished logs a vanished directory, and remembers it for the reason of the next run.
+func (s *supervisor) noteVanished() {
+	if !s.startsEmpty && s.vanished() {
+		s.startsEmpty = true
+		s.agent.cfg.Logger.Warn("the data directory of an instance is missing; without a replica it starts empty", "instance", s.ref)
 	}
 }
 
@@ -62,7 +84,7 @@ func (s *supervisor) reportNoData() {
 	}
 	o := last.Clone()
 	if s.m.Phase.atRest() {
-		s.noData = s.agent.cfg.Storage.NoData(s.ref)
+		s.noData = !s.vanished() && s.agent.noData(s.ref, false)
 		o.NoData = s.noData && !s.agent.commands.any(s.ref)
 	}
 	if known := s.instance.Observed; known != nil && known.NoData == o.NoData {
@@ -78,7 +100,7 @@ func (s *supervisor) syncData(before *api.Instance) {
 	switch {
 	case from == "" && s.m.DataOn != "":
 		s.agent.logError("fetched data not noted", s.ref, s.agent.transfers.setKnown(s.ref))
-		s.noData = s.agent.cfg.Storage.NoData(s.ref) // it may have had to go on without
+		s.noData = s.agent.noData(s.ref, false) // it may have had to go on without
 		s.handle(onDataHere, "")
 	case from == "":
 	case (s.run != nil || s.launched != nil) && s.agent.transfers.fetched(s.ref, i.Generation):

@@ -48,6 +48,8 @@ type supervisor struct {
 	dataHere uint64        // the generation for which its data have been fetched; reports say so
 	noData   bool          // there is known to be nothing to keep, here or on the node that has its data
 
+	startsEmpty bool // its data directory has vanished since the last start
+
 	turnState
 
 	run      *run

@@ -28,7 +28,11 @@ const (
 
 // SendData implements peering.Runtime.
 func (l local) SendData(ctx context.Context, ref api.Ref, to string, w io.Writer) error {
-	err := dataSender{node: l.node, atRest: l.AtRest, open: l.storage.OpenData}.send(ctx, ref, to, w)
+	return l.sendData(ctx, ref, to, w, l.storage.OpenData)
+}
+
+func (l local) sendData(ctx context.Context, ref api.Ref, to string, w io.Writer, open func(context.Context, api.Ref) (*os.Root, error)) error {
+	err := dataSender{node: l.node, atRest: l.AtRest, open: open}.send(ctx, ref, to, w)
 	if err == nil {
 		l.Sent(ref)
 	}
@@ -183,7 +187,7 @@ func (d *dataFetcher) Reach(ctx context.Context, ref api.Ref, from string) error
 		n, ok := v.Node(from)
 		switch {
 		case !ok:
-			return fmt.Errorf("%w: that node was removed from the cluster", agent.ErrNoData)
+			return fmt.Errorf("%w: its node was removed from the cluster", agent.ErrNoData)
 		case n.Status == api.NodeLeft && n.Eligibility == api.EligibilityDraining && storedNothing(v, ref):
 			if err := d.checkEndedAt(ctx, ref, from); err != nil {
 				return err
@@ -208,7 +212,7 @@ func (d *dataFetcher) Reach(ctx context.Context, ref api.Ref, from string) error
 			if err := d.checkEndedAt(ctx, ref, from); err != nil {
 				return err
 			}
-			return fmt.Errorf("%w: that node is down: %s", agent.ErrNoData, n.StatusReason)
+			return fmt.Errorf("%w: its node %s is down: %s", agent.ErrNoData, n.Name, n.StatusReason)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -82,7 +82,7 @@ func (l local) claim(ref api.Ref) (reason string, busy bool) {
 	if n, ok := v.Node(in.Node); ok {
 		name = n.Name
 	}
-	if l.WasSent(ref) && !v.FailedOver(ref) {
+	if l.IsCopy(ref) {
 		return "a copy: its instance has gone on with the same data on node " + name, false
 	}
 	return "its instance goes on without it on node " + name, false
@@ -187,9 +187,11 @@ func (l local) OfferData(ctx context.Context, ref api.Ref, path string) error {
 		return l.withDataAtRest(ctx, ref, func(*api.Service) error { return l.storage.TakeAside(ctx, ref, path) })
 	case in.DataNode == l.node.ID() || !l.AtRest(ref):
 		return api.Errorf(api.CodeConflict, "take data of %s from %s: it is just moving away from there", ref, path)
-	default:
-		return l.storage.TakeAside(ctx, ref, path)
 	}
+	if err := l.Unsent(ref); err != nil {
+		return err
+	}
+	return l.storage.TakeAside(ctx, ref, path)
 }
 
 // endLook is the time between two checks whether a removed instance has ended.

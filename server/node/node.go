@@ -277,8 +277,8 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 		RunDir: n.path("run"), SocketDir: n.path("sock"),
 		Drivers: opts.Drivers, Limits: n.able.Limits, Hidden: n.hiddenPaths(), Specs: n.specs(), Gate: gate{n.router, opts.Uncounted}, Output: n.logs,
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
-		Data:    orBackup{failover{&dataFetcher{node: n.consensus, get: n.peers.Client.FetchData, finish: n.mover.Finish, leaseEnded: n.leaseEnded}, n.replicas}, n.backups},
-		Storage: n.storage, Hindrance: n.hindrance, FailedOver: func(ref api.Ref) bool { return n.consensus.View().FailedOver(ref) },
+		Data:    n.dataSources(),
+		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
 		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await,
 		MaxStarts: n.cfg.MaxConcurrentStarts, Now: opts.Now, Logger: n.log, Registerer: n.registry,
 	})

@@ -2,6 +2,10 @@ package node
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"sync"
@@ -10,6 +14,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/runtime/agent"
+	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/server/peering"
 	"github.com/tenement-fleet/tenement/server/replicas"
 )
 
@@ -48,6 +55,8 @@ type replicaSource struct{ n *Node }
 
 func (s replicaSource) AtRest(ref api.Ref) bool { return s.n.agent.AtRest(ref) }
 
+func (s replicaSource) IsCopy(ref api.Ref) bool { return s.n.agent.IsCopy(ref) }
+
 func (s replicaSource) Observed(ref api.Ref) (api.Observed, bool) { return s.n.agent.Observed(ref) }
 
 func (s replicaSource) WhileStill(ctx context.Context, ref api.Ref, f func(context.Context) error) error {
@@ -71,6 +80,27 @@ func (r replicated) Sleep(ctx context.Context, ref api.Ref) error {
 	}
 	r.replicas.Await(ctx, ref)
 	return within.Poll(ctx, func() (bool, error) { return !r.AwaitsReplica(ref), nil })
+}
+
+// SendData implements peering.Runtime. An empty mount point must not pass for the data.
+func (r replicated) SendData(ctx context.Context, ref api.Ref, to string, w io.Writer) error {
+	return r.sendData(ctx, ref, to, w, func(ctx context.Context, ref api.Ref) (*os.Root, error) {
+		if r.replicas.CheckMissing(ctx, ref) != nil {
+			return nil, fs.ErrNotExist
+		}
+		return r.storage.OpenData(ctx, ref)
+	})
+}
+
+// Leftovers implements peering.Storage.
+func (r replicated) Leftovers(ctx context.Context) ([]api.Leftover, error) {
+	found, err := r.local.Leftovers(ctx)
+	for i, l := range found {
+		if ref, err := api.ParseRef(l.Instance); err == nil && l.Path == storage.Name(ref) && r.replicas.HasLostWrites(ctx, ref) {
+			found[i].Reason = "has writes that its instance lacks since a failover"
+		}
+	}
+	return found, err
 }
 
 // RemoveData implements peering.Storage.
@@ -114,6 +144,43 @@ func (r replicated) OfferData(ctx context.Context, ref api.Ref, path string) err
 	return r.replicas.Replace(ctx, ref, func() error { return r.local.OfferData(ctx, ref, path) })
 }
 
+// dataSources returns all that the agent fetches data from.
+func (n *Node) dataSources() agent.Data {
+	nodes := &dataFetcher{node: n.consensus, get: n.peers.Client.FetchData, finish: n.mover.Finish, leaseEnded: n.leaseEnded}
+	return explained{orBackup{failover{nodes, n.replicas}, n.backups}, n.consensus, n.replicas, n.now}
+}
+
+// explained is an agent.Data whose failures reach the operator.
+type explained struct {
+	agent.Data
+	node     peering.Viewer
+	replicas *replicas.Keeper
+	now      func() time.Time
+}
+
+// Reach implements agent.Data.
+func (e explained) Reach(ctx context.Context, ref api.Ref, from string) error {
+	return e.withCure(ref, e.Data.Reach(ctx, ref, from))
+}
+
+// Fetch implements agent.Data. A conflict is no problem: the program is still ending on its old node.
+func (e explained) Fetch(ctx context.Context, ref api.Ref, from, dir string) error {
+	in, ok := e.node.View().Instance(ref)
+	err := e.Data.Fetch(ctx, ref, from, dir)
+	_, backup := api.BackupPicture(from)
+	if ok && err != nil && ctx.Err() == nil && !errors.Is(err, agent.ErrNoData) && (backup || api.CodeOf(err) != api.CodeConflict) {
+		e.replicas.FetchFailed(in, err)
+	}
+	return e.withCure(ref, err)
+}
+
+func (e explained) withCure(ref api.Ref, err error) error {
+	if !errors.Is(err, agent.ErrNoData) {
+		return err
+	}
+	return fmt.Errorf("%w%s", err, e.node.View().OrRestore(ref, e.now()))
+}
+
 // failover implements agent.Data. It takes the data of a lost node from a replica. Each attempt
 // decides anew, so a node that is back in time hands over the newest data itself.
 type failover struct {
@@ -146,14 +213,18 @@ func (f failover) Reach(ctx context.Context, ref api.Ref, from string) error {
 // Fetch implements agent.Data.
 func (f failover) Fetch(ctx context.Context, ref api.Ref, from, dir string) error {
 	v := f.node.View()
-	if in, svc := replicatedOn(v, ref, from); in != nil {
-		if use, err := f.useReplica(ctx, v, in, svc); err != nil {
-			return err
-		} else if use {
-			return f.replicas.Restore(ctx, v, in, dir)
-		}
+	in, svc := replicatedOn(v, ref, from)
+	if in == nil {
+		return f.dataFetcher.Fetch(ctx, ref, from, dir)
 	}
-	return f.dataFetcher.Fetch(ctx, ref, from, dir)
+	use, err := f.useReplica(ctx, v, in, svc)
+	if err == nil && !use {
+		err = f.dataFetcher.Fetch(ctx, ref, from, dir)
+	}
+	if use && err == nil || errors.Is(err, agent.ErrNoData) { // or the directory has vanished there
+		return f.replicas.Restore(ctx, v, in, dir)
+	}
+	return err
 }
 
 // useReplica reports whether the node with an instance's data is lost. An error says why the instance
@@ -166,7 +237,7 @@ func (f failover) useReplica(ctx context.Context, v *state.View, in *api.Instanc
 	case member && svc.Disconnect() == api.DisconnectKeep:
 		return false, api.Errorf(api.CodeConflict, "%s", v.WaitsFor(in, n))
 	case !slices.ContainsFunc(holders, (*api.Node).Reachable):
-		return false, api.Errorf(api.CodeConflict, "that node is lost, and the instance %s", api.WaitsFor(holders[0]))
+		return false, api.Errorf(api.CodeConflict, "that node is lost, and the instance %s", v.WaitsFor(in, holders[0]))
 	case !member:
 		return true, nil
 	}

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func (k *Keeper) source(holders []*api.Node) replica.SourceFunc {
 	}
 }
 
-// failure is why an instance could not go on from its replica.
+// failure is why an instance could not fetch its data.
 type failure struct {
 	generation uint64
 	err        error
@@ -81,6 +82,19 @@ type failure struct {
 
 func (f failure) holdsUp(in *api.Instance) bool {
 	return f.err != nil && f.generation == in.Generation && in.DataNode != ""
+}
+
+var errBadReplica = errors.New("restore replica")
+
+func (f failure) badReplica(in *api.Instance) bool {
+	return f.holdsUp(in) && errors.Is(f.err, errBadReplica)
+}
+
+// FetchFailed makes err a problem until the instance has its data, or is placed anew.
+func (k *Keeper) FetchFailed(in *api.Instance, err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.stuck[in.Ref()] = failure{in.Generation, err}
 }
 
 // Restore fills the empty directory dir from the replica of in, an instance of v, and records that.
@@ -100,20 +114,18 @@ func (k *Keeper) Restore(ctx context.Context, v *state.View, in *api.Instance, d
 		err = replica.Restore(ctx, p, from, root, replica.RestoreOptions{Room: k.cfg.Room})
 	}
 	if err != nil {
-		err = fmt.Errorf("restore replica: %w; if this lasts, start the lost server again, or use 'ten restore %s' or 'ten storage adopt'", err, in.Ref())
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		k.stuck[in.Ref()] = failure{in.Generation, err}
+		err = fmt.Errorf("%w: %w; if this lasts, start the lost server again, or use 'ten restore %s' or 'ten storage adopt'", errBadReplica, err, in.Ref())
+		k.FetchFailed(in, err)
 		return err
 	}
-	r.Failover = &api.Failover{At: k.cfg.Now().UTC(), From: in.DataNode, TakenAt: r.TakenAt, Overdue: r.Overdue}
+	r.Failover = &api.Failover{At: k.cfg.Now().UTC(), Node: in.DataNode, TakenAt: r.TakenAt, Overdue: r.Overdue}
 	if n, ok := v.Node(in.DataNode); ok {
 		r.Failover.From = n.Name
 	}
 	if err := k.report(ctx, in, r); err != nil {
 		return err
 	}
-	k.cfg.Logger.Warn("an instance goes on from a replica", "instance", in.Ref(), "former_node", r.Failover.From, "taken_at", r.TakenAt, "overdue", r.Overdue)
+	k.cfg.Logger.Warn("an instance goes on from a replica", "instance", in.Ref(), "former_node", cmp.Or(r.Failover.From, in.DataNode), "taken_at", r.TakenAt, "overdue", r.Overdue)
 	return nil
 }
 

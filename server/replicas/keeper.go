@@ -42,6 +42,8 @@ type Instances interface {
 	AtRest(ref api.Ref) bool
 	// Observed returns what this node knows of an instance. The state learns it later.
 	Observed(ref api.Ref) (api.Observed, bool)
+	// IsCopy reports whether the data here were sent to another node after the last failover.
+	IsCopy(ref api.Ref) bool
 	// WhileStill calls f while nothing can change the data.
 	WhileStill(ctx context.Context, ref api.Ref, f func(context.Context) error) error
 	// ReadData ends f before the directory is replaced.
@@ -80,7 +82,8 @@ type Keeper struct {
 	own     map[api.Ref]*progress
 	refused map[string]refusal            // by node
 	held    map[peering.Picture]time.Time // when each recent pin was asked for
-	stuck   map[api.Ref]failure           // the last restore, if it has failed
+	stuck   map[api.Ref]failure           // the last fetch, if it has failed
+	forks   map[api.Ref]fork              // of the instances that failed over from this node
 }
 
 // New returns a keeper. It writes nothing yet.
@@ -104,6 +107,7 @@ func (k *Keeper) Run(ctx context.Context) {
 	loops.Go(func() { k.keepClean(ctx) })
 	loops.Go(func() { k.changes.run(ctx, changesAtOnce, k.replicate) })
 	loops.Go(func() { k.copies.run(ctx, copiesAtOnce, k.replicate) })
+	loops.Go(func() { k.watchForks(ctx) })
 	k.watch(ctx)
 }
 

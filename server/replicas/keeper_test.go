@@ -37,6 +37,8 @@ type pair struct {
 
 func (p *pair) AtRest(api.Ref) bool { return !p.awake.Load() }
 
+func (p *pair) IsCopy(api.Ref) bool { return false }
+
 func (p *pair) Observed(api.Ref) (api.Observed, bool) {
 	if p.awake.Load() {
 		return api.Observed{State: api.StateRunning}, true

@@ -107,12 +107,15 @@ func (s *sending) run(ctx context.Context, ref api.Ref) error {
 	}
 	s.in, s.want, s.record = in, svc.StorageReplicas, recordOf(v, ref)
 	s.takenAt, s.active = s.cfg.Now(), !s.cfg.Instances.AtRest(ref)
+	if err := s.CheckMissing(ctx, ref); err != nil {
+		return err
+	}
 	opened := false
 	err = s.cfg.Instances.ReadData(ctx, s.in.Ref(), func(ctx context.Context, root *os.Root) error {
 		opened = true
 		return s.sendSomewhere(ctx, root)
 	})
-	if s.empty = !opened && errors.Is(err, fs.ErrNotExist) && s.record.Picture == ""; s.empty {
+	if s.empty = !opened && errors.Is(err, fs.ErrNotExist); s.empty {
 		return nil
 	}
 	return err

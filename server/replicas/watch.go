@@ -179,7 +179,7 @@ func (k *Keeper) look() (late []api.Ref, watching bool) {
 		if active {
 			p.fallBehind(now)
 		}
-		changed := p.isDue(active, svc.ReplicateEvery().Std(), now) || r.Overdue
+		changed := p.isDue(active, svc.ReplicateEvery().Std(), now) || r.Overdue && !p.empty
 		if changed && p.isLate(now) {
 			late = append(late, in.Ref())
 		}
