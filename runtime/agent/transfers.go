@@ -259,9 +259,6 @@ func (t *transfers) recover(report func(what string, ref api.Ref, err error)) (a
 	return all
 }
 
-// WasSent reports whether another node has all that there is of an instance here, or newer data.
-func (a *Agent) WasSent(ref api.Ref) bool { return a.transfers.sent.has(ref) }
-
 // Sent says that another node has been sent all data of an instance that has moved there.
 // The copy here goes when the instance comes back with newer ones.
 func (a *Agent) Sent(ref api.Ref) {
