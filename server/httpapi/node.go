@@ -65,7 +65,10 @@ func (s *Server) telemetry(c *call) (*api.Telemetry, error) {
 	}
 	for i := range c.view.Instances("") {
 		t.Instances++
-		t.ByState[s.current(i).State()]++
+		i = s.current(i)
+		if t.ByState[i.State()]++; i.Stranded() {
+			t.Stranded++
+		}
 	}
 	families, err := s.cfg.Registry.Gather()
 	for _, f := range families { // what could be gathered, whatever could not
