@@ -142,8 +142,15 @@ func (a *app) adoptableTable(all []*api.Leftover, names map[string]string) *tabl
 // names of the nodes by id.
 func (a *app) leftovers(ctx context.Context) (found []*api.Leftover, names map[string]string, err error) {
 	err = a.call(ctx, "looking for leftovers", waitTime, func(ctx context.Context, c *client.Client) error {
-		if names, err = namesByID(ctx, c); err != nil {
+		nodes, err := c.Nodes(ctx)
+		if err != nil {
 			return err
+		}
+		names = make(map[string]string, len(nodes))
+		for _, n := range nodes {
+			if names[n.ID] = n.Name; !n.Reachable() {
+				a.tell("warning", fmt.Sprintf("%s is %s and was not asked: it may have other copies, and newer ones", n.Name, n.Status))
+			}
 		}
 		found, err = c.Leftovers(ctx)
 		return err

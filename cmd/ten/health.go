@@ -166,6 +166,8 @@ func (a *app) noteWell(list []*api.Health, nodes int) {
 		}
 	}
 	switch {
+	case a.aged:
+		a.note("nothing else has failed; five seconds without a leader count as a problem: ask again")
 	case degraded > 0:
 		a.note("nothing has failed, but %d did not pass the last health check", degraded)
 	case hindered > 0:

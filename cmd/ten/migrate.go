@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -37,6 +38,9 @@ copy of the data until 'ten storage gc --all'.`,
 				}
 				return c.MoveInstance(ctx, ref, move)
 			})
+			if isCanceled(err) {
+				a.tell("interrupted", fmt.Sprintf("the move is off if the first copy had not ended, and else goes on: 'ten ps --all %s' shows the server", ref))
+			}
 			if move.To != "" && names[move.To] == "" && !slices.Contains(slices.Collect(maps.Values(names)), move.To) {
 				err = lookUp(err, seeNodes)
 			}

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -259,14 +261,14 @@ on from that instead.`,
 		Args:              between(1, 1),
 		ValidArgsFunction: complete(1, a.nodeNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			losing, err := fetch(cmd.Context(), a, "looking for data on "+args[0], answerTime, func(c *client.Client, ctx context.Context) ([]string, error) {
-				return storedOn(ctx, c, args[0])
+			at, err := fetch(cmd.Context(), a, "looking for data on "+args[0], answerTime, func(c *client.Client, ctx context.Context) (dataAtStake, error) {
+				return dataOn(ctx, c, args[0])
 			})
 			if err != nil {
 				return lookUp(err, seeNodes)
 			}
 			question := fmt.Sprintf("remove node %s from the cluster for good?", args[0])
-			if len(losing) > 0 {
+			if losing := slices.Concat(at.lost, at.risked); len(losing) > 0 {
 				question = fmt.Sprintf("remove node %s for good, with all that is stored on it of %s?", args[0], someOf(losing))
 			}
 			if err := a.confirm(cmd, question, yes); err != nil {
@@ -278,38 +280,16 @@ on from that instead.`,
 			if err != nil || a.json {
 				return lookUp(err, seeNodes)
 			}
-			if err := a.printf("%s is removed\n", cleanText(args[0])); err != nil || len(losing) == 0 {
-				return err
+			err = a.printf("%s is removed\n", cleanText(args[0]))
+			for _, line := range at.outcome() {
+				err = cmp.Or(err, a.printf("%s\n", cleanText(line)))
 			}
-			return a.printf("lost with it is what it had of %s; they start elsewhere without\n", cleanText(someOf(losing)))
+			return err
 		},
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if it is up and has instances")
 	return cmd
-}
-
-// storedOn returns the instances that have data on a node, and no replica.
-func storedOn(ctx context.Context, c *client.Client, node string) (refs []string, err error) {
-	instances, err := c.Instances(ctx, client.InstanceQuery{Node: node})
-	if err != nil || len(instances) == 0 {
-		return nil, err
-	}
-	n, err := c.Member(ctx, node)
-	if err != nil {
-		return nil, err
-	}
-	members, _ := namesByID(ctx, c) // in doubt no replica counts
-	replicas := replicasOf(ctx, c)
-	services, err := c.Services(ctx)
-	for _, in := range instances {
-		for _, s := range services {
-			if s.Name == in.Service && in.DataAt() == n.ID && in.HasData(s) && !outlives(replicas[in.Ref()], n.ID, members) {
-				refs = append(refs, in.Ref().String())
-			}
-		}
-	}
-	return refs, err
 }
 
 // someOf names the first few.

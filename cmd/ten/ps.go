@@ -39,11 +39,11 @@ and "waiting" if no node can run the instance.`,
 			if watch {
 				return a.watchInstances(cmd.Context(), q, id)
 			}
-			var list []*api.Instance
+			var list, stranded []*api.Instance
 			var names map[string]string
 			var rolling []*api.Service
 			err := a.call(cmd.Context(), "listing instances", answerTime, func(ctx context.Context, c *client.Client) (err error) {
-				if list, err = withFailed(ctx, c, q); err == nil {
+				if list, stranded, err = withFailed(ctx, c, q); err == nil {
 					list = withID(list, id)
 					names = a.nodesOf(ctx, c, list)
 				}
@@ -59,6 +59,7 @@ and "waiting" if no node can run the instance.`,
 				return err
 			}
 			a.noteRollouts(rolling)
+			defer a.noteStranded(withID(stranded, id))
 			defer a.noteFailed(list)
 			return a.printInstances(list, q, names)
 		},
@@ -70,19 +71,22 @@ and "waiting" if no node can run the instance.`,
 	return cmd
 }
 
-// withFailed lists instances. A query for the live ones also returns the failed ones.
-func withFailed(ctx context.Context, c *client.Client, q client.InstanceQuery) ([]*api.Instance, error) {
+// withFailed lists instances. A query for the live ones also returns the failed ones, and apart
+// from them the stranded ones.
+func withFailed(ctx context.Context, c *client.Client, q client.InstanceQuery) (list, stranded []*api.Instance, err error) {
 	if !q.Live {
-		return c.Instances(ctx, q)
+		list, err = c.Instances(ctx, q)
+		return list, nil, err
 	}
-	// Thousands may sleep, so the whole list is fetched only if it may hold a failed instance.
+	// Thousands may sleep, so the whole list is fetched only if it may hold such an instance.
 	t, err := c.Telemetry(ctx)
 	if _, answered := errors.AsType[*api.Error](err); err != nil && !answered || api.CodeOf(err) == api.CodeUnauthenticated {
-		return nil, err
+		return nil, nil, err
 	}
-	q.Live = err == nil && t.ByState[api.StateFailed] == 0
-	list, err := c.Instances(ctx, q)
-	return slices.DeleteFunc(list, atRest), err
+	q.Live = err == nil && t.ByState[api.StateFailed] == 0 && t.Stranded == 0
+	list, err = c.Instances(ctx, q)
+	stranded = slices.DeleteFunc(slices.Clone(list), func(in *api.Instance) bool { return !in.Stranded() })
+	return slices.DeleteFunc(list, atRest), stranded, err
 }
 
 // atRest reports whether only --all shows an instance.

@@ -46,7 +46,7 @@ func (a *app) restartAll(ctx context.Context, service string) error {
 	var list []*api.Instance
 	err := a.call(ctx, "listing instances", answerTime, func(ctx context.Context, c *client.Client) (err error) {
 		if _, err = c.Service(ctx, service); err == nil {
-			list, err = withFailed(ctx, c, client.InstanceQuery{Service: service, Live: true})
+			list, _, err = withFailed(ctx, c, client.InstanceQuery{Service: service, Live: true})
 		}
 		return err
 	})

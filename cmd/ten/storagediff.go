@@ -25,14 +25,14 @@ owners don't. The instance keeps running.`,
 			if err != nil {
 				return err
 			}
-			return a.diffData(cmd.Context(), ref, l, node)
+			return a.diffData(cmd.Context(), ref, l, node, which)
 		}),
 	}
 	a.leftoverFlags(cmd, &which)
 	return cmd
 }
 
-func (a *app) diffData(ctx context.Context, ref api.Ref, l *api.Leftover, node string) error {
+func (a *app) diffData(ctx context.Context, ref api.Ref, l *api.Leftover, node string, which leftoverChoice) error {
 	all, err := fetch(ctx, a, "comparing the data of "+ref.String(), waitTime, func(c *client.Client, ctx context.Context) ([]*api.DataDifference, error) {
 		return c.DiffData(ctx, ref, l.Node, l.Path)
 	})
@@ -52,7 +52,11 @@ func (a *app) diffData(ctx context.Context, ref api.Ref, l *api.Leftover, node s
 	if err := a.printTable(t); err != nil {
 		return err
 	}
-	a.note("the leftover is %s on %s: 'ten storage adopt %s' swaps the two", l.Path, node, ref)
+	flags := "--from " + node // the command must find this copy, also after a server has come back
+	if which.path != "" {
+		flags += " --path " + l.Path
+	}
+	a.note("the leftover is %s on %s: 'ten storage adopt %s %s' swaps the two", l.Path, node, ref, flags)
 	return nil
 }
 
