@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/tree"
@@ -117,4 +118,16 @@ func Diff(present, leftover Listing) (all []api.DataDifference) {
 	}
 	slices.SortFunc(all, func(a, b api.DataDifference) int { return strings.Compare(a.Path, b.Path) })
 	return all
+}
+
+// ModifiedAfter reports whether anything in a tree has a later modification time. It skips what it
+// can't read.
+func ModifiedAfter(ctx context.Context, root *os.Root, at time.Time) bool {
+	found := errors.New("found")
+	return errors.Is(tree.Walk(root, ".", func(e tree.Entry, err error) error {
+		if err == nil && e.ModTime().After(at) {
+			return found
+		}
+		return context.Cause(ctx)
+	}), found)
 }

@@ -2,14 +2,13 @@ package replicas
 
 import (
 	"context"
-	"errors"
 	"os"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/within"
-	"github.com/tenement-fleet/tenement/runtime/tree"
+	"github.com/tenement-fleet/tenement/runtime/replica"
 )
 
 // fork is the directory that an instance has left here at a failover.
@@ -32,27 +31,19 @@ func (k *Keeper) leftHere(v *state.View, r *api.Replica) bool {
 	return ok && in.Node != self && in.DataAt() != self
 }
 
-var errNewer = errors.New("changed after the replica")
-
 // HasLostWrites reports whether an instance's directory here has changed after the replica from which
 // the instance went on elsewhere. It reads no file.
-func (k *Keeper) HasLostWrites(ctx context.Context, ref api.Ref) bool {
+func (k *Keeper) HasLostWrites(ctx context.Context, ref api.Ref) (has bool) {
 	v := k.cfg.State.View()
 	r := recordOf(v, ref)
 	if !k.leftHere(v, &r) || k.cfg.Instances.IsCopy(ref) {
 		return false
 	}
-	return errors.Is(k.cfg.Instances.ReadData(ctx, ref, func(ctx context.Context, root *os.Root) error {
-		if err := checkFilled(ctx, root); err != nil {
-			return err
-		}
-		return tree.Walk(root, ".", func(e tree.Entry, err error) error {
-			if err == nil && e.ModTime().After(r.Failover.TakenAt) {
-				return errNewer
-			}
-			return context.Cause(ctx)
-		})
-	}), errNewer)
+	_ = k.cfg.Instances.ReadData(ctx, ref, func(ctx context.Context, root *os.Root) error { // fails without a directory
+		has = checkFilled(ctx, root) == nil && replica.ModifiedAfter(ctx, root, r.Failover.TakenAt)
+		return nil
+	})
+	return has
 }
 
 // watchForks keeps forks up to date, so that a question about health reads no disk.
