@@ -96,13 +96,16 @@ chaos-short: ## the same in three minutes, a few faults of each kind
 	@$(chaos-needs)
 	TEN_CHAOS=1 $(GO) test -count=1 -v -timeout 15m -parallel 3 ./e2e/chaos -chaos.short $(CHAOS)
 
-# The tests themselves would skip, and say so.
+# The tests themselves would skip, and say so. Only one of them needs the browser, so the others run without it.
 define chaos-needs
 [ "$$(id -u)" = 0 ] || { echo "make $@: needs root, for network namespaces" >&2; exit 1; }; \
 for p in ip:iproute2 nft:nftables nsenter:util-linux strace:strace; do \
   command -v $${p%%:*} >/dev/null || missing="$$missing $${p##*:}"; done; \
 [ -z "$$missing" ] || { command -v apt-get >/dev/null && apt-get update -qq && apt-get install -y -qq $$missing >/dev/null; } || \
-  { echo "make $@: install$$missing first" >&2; exit 1; }
+  { echo "make $@: install$$missing first" >&2; exit 1; }; \
+{ command -v chromium && command -v certutil; } >/dev/null || { command -v apt-get && apt-get update -qq && \
+  DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium libnss3-tools; } >/dev/null || \
+  echo "make $@: the browser's test needs chromium and libnss3-tools" >&2
 endef
 
 soak: ## 100,000 sleep/wake cycles of a whole server with the fake driver
