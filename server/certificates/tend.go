@@ -84,6 +84,7 @@ func (k *Keeper) announce(ctx context.Context, c api.TLSCertificate) error {
 const (
 	adviceEvery = 6 * time.Hour          // unless the authority says otherwise
 	advicePause = 500 * time.Millisecond // between two questions: 43,000 certificates in six hours
+	adviceRest  = 5 * time.Millisecond   // for each certificate, between two rounds
 )
 
 // followAdvice asks the authority when to renew each certificate (RFC 9773). It may want that early,
@@ -94,9 +95,9 @@ func (l *lead) followAdvice(ctx context.Context, a *authority) {
 		notAfter int64
 	}
 	again := map[question]time.Time{}
-	for begin := time.Now(); ; begin = time.Now() {
+	for {
 		records, next := l.records(l.cfg.State.View()), map[question]time.Time{}
-		rest := max(time.Second, 1000*time.Since(begin))
+		rest := max(time.Second, time.Duration(len(records))*adviceRest)
 		for _, name := range slices.Sorted(maps.Keys(records)) {
 			r := records[name]
 			q := question{name, r.NotAfter.Unix()}
