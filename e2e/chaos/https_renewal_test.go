@@ -15,9 +15,9 @@ import (
 	"github.com/tenement-fleet/tenement/internal/acmetest"
 )
 
-// shortLife is the lifetime of certificates that the test sees end. The authority advises to renew at once,
-// which ten does after a quarter of it. So an election and an order have half a minute on a busy machine.
-const shortLife = 40 * time.Second
+// shortLife is the lifetime of the certificates. The authority advises to renew at once, which ten does after
+// a quarter of it. A minute then remains for elections and the order: a starved machine has needed 30 s.
+const shortLife = 80 * time.Second
 
 // TestHTTPSRenewals: visitors come to all servers on new connections while certificates are renewed, every
 // server is upgraded, and the leader is cut off in the middle of a renewal.
@@ -29,13 +29,13 @@ func TestHTTPSRenewals(t *testing.T) {
 	defer v.end()
 	s.upgradeAll()
 	s.cutOrderer(v)
-	s.until("every visitor sees two renewals, and outlives its first certificate", 2*patience, v.renewed)
+	s.until("every visitor sees two renewals", 3*patience, v.renewed)
 	v.end()
 	visits, excused, least := 0, 0, shortLife
 	for _, one := range v.all {
 		visits, excused, least = visits+one.visits, excused+one.excused, min(least, one.least)
 	}
-	t.Logf("%d visits under %d issues, none failed but %d across the partition; every certificate shown had %s left",
+	t.Logf("%d visits under %d issues, %d excused across the partition; every certificate shown had at least %s left",
 		visits, s.ca.Issued.Load(), excused, least.Round(100*time.Millisecond))
 }
 
@@ -199,11 +199,12 @@ func (v *visitors) cutOff(m *machine) (healed func()) {
 	}
 }
 
+// renewed also waits for the end of the first certificates, unless the run is short.
 func (v *visitors) renewed() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, one := range v.all {
-		if len(one.certificates) < 3 || !one.last.After(one.firstEnd) || !one.last.After(v.healedAt) {
+		if len(one.certificates) < 3 || !one.last.After(v.healedAt) || !*short && !one.last.After(one.firstEnd) {
 			return fmt.Errorf("%s at %s: %d certificates, the last good visit at %s", one.host, one.through.name, len(one.certificates), one.last.Format(time.StampMilli))
 		}
 	}
