@@ -16,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/acmetest"
 	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/install"
@@ -23,7 +24,7 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction(acmetest.Leak)) }
 
 // world is what a command under test runs in.
 type world struct {
@@ -213,6 +214,13 @@ func (w *world) change(t *testing.T, what string) {
 		o.State, o.Reason = api.StateFailed, "ended with exit code 1"
 	case "cluster":
 		w.server.grow(rest)
+	case "certs":
+		w.server.stageCerts(rest)
+	case "file":
+		name, text, _ := strings.Cut(rest, " ")
+		if err := os.WriteFile(filepath.Join(w.dir, name), []byte(text+"\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	case "patient": // its streams leave other requests alone
 		w.server.hangUp = func(r *http.Request) {
 			w.server.mu.Unlock()
