@@ -30,7 +30,7 @@ func (v *View) LastFailover(ref api.Ref) string {
 // backupPlan is the name under which package backups seals its plan.
 const backupPlan = "backup-plan"
 
-// OrRestore returns advice to append to a message about lost data; "" if no backups were ever set. at
+// OrRestore returns advice to append to a message about lost data; "" without a plan of backups. at
 // is when the instance started empty, because later backups hold that; zero if it has not.
 func (v *View) OrRestore(ref api.Ref, at time.Time) string {
 	switch _, ok := v.Sealed(backupPlan); {

@@ -215,7 +215,8 @@ func (k *Keeper) DeletePlan(ctx context.Context, ifMatch *uint64) error {
 		return api.Errorf(api.CodeConflict, "end backups: the restore of %s still needs the repository: wait for it, or call it off with 'ten restore --cancel'",
 			andMore(i.Ref().String(), v.Restoring()))
 	}
-	return k.store(ctx, v, sealedPlan, api.BackupPlan{})
+	s, _ := v.Sealed(sealedPlan)
+	return k.cfg.State.DeleteSealed(ctx, sealedPlan, s.Revision)
 }
 
 // Declare stores the plan of this node's file, and tries until that succeeds. A repository that is

@@ -104,7 +104,7 @@ func (c *check) run(ctx context.Context, resolver *net.Resolver) (tlsOnly bool, 
 	for i, f := range found {
 		switch record := recordOf(addresses[i]); {
 		case f == foundStranger:
-			return false, "", fmt.Errorf("%s leads to another web server: point it at this cluster, or remove it", record)
+			return false, "", fmt.Errorf("%s leads to another web server, or to one without --tls: point it at this cluster, or remove it", record)
 		case f == foundNoRoute:
 			doubt = "; this server can't reach " + record + ": remove the record unless it leads here"
 		case f == foundSilence && (!someAnswer || !c.someDown):

@@ -11,13 +11,15 @@ import (
 
 // Handler answers the authority, and sends visitors to HTTPS. All other requests go to next.
 func (k *Keeper) Handler(next http.Handler) http.Handler {
+	if !k.cfg.Enabled { // a host that leads here could not be served, so its check must fail
+		return next
+	}
 	hsts := "max-age=" + strconv.Itoa(int(k.cfg.HSTS.Seconds()))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token, challenged := strings.CutPrefix(r.URL.Path, challengePath)
 		switch {
 		case challenged && k.answerAuthority(w, r, token):
 			return
-		case !k.cfg.Enabled:
 		case r.TLS != nil:
 			if k.cfg.HSTS > 0 && k.isTrusted(hostOf(r)) {
 				w.Header().Set("Strict-Transport-Security", hsts)

@@ -32,7 +32,7 @@ type Config struct {
 	Knows func(host string) bool
 
 	// Enabled makes this server serve the certificates, and send visitors to TLSPort. Without it the
-	// server still orders as the leader, and answers the authority.
+	// server still orders as the leader.
 	Enabled           bool
 	HTTPPort, TLSPort int
 	// CertFiles and KeyFiles are pairs. Without KeyFiles, each of CertFiles holds its key too.
