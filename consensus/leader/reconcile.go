@@ -50,7 +50,7 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 				return err
 			}
 		}
-		if err := nextChange(ctx, v, clock, cfg.Shutdowns, ahead.ended); err != nil {
+		if err := nextChange(ctx, v, now, clock, cfg.Shutdowns, ahead.ended); err != nil {
 			return err
 		}
 	}
@@ -58,10 +58,11 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 
 // nextChange waits until the plan could be another one. Any change since v, our own placements
 // included, has closed the channel of v already: the next round sees all changes at once.
-func nextChange(ctx context.Context, v patientView, clock clock, off *Shutdowns, copied <-chan struct{}) error {
+// Deadlines count from the time of the last plan, because one may have passed since.
+func nextChange(ctx context.Context, v patientView, planned time.Time, clock clock, off *Shutdowns, copied <-chan struct{}) error {
 	var timer <-chan time.Time
 	now := clock.now()
-	at, ok := nextDeadline(v, now)
+	at, ok := nextDeadline(v, planned)
 	if soon := now.Add(leasePause); (overdue(v, now) || off.any()) && (!ok || soon.Before(at)) {
 		at, ok = soon, true
 	}

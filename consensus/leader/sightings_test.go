@@ -72,3 +72,19 @@ func TestDownIsCommittedLate(t *testing.T) {
 		}
 	})
 }
+
+// A deadline that passes between a plan and the wait for the next still brings that next plan.
+func TestDeadlinePassesDuringAPlan(t *testing.T) {
+	run(t, func(t *testing.T, f *fakeCluster) {
+		since := time.Now()
+		f.two(func() {
+			f.do(state.Command{NodeStatus: &state.NodeStatus{ID: "n2", Status: api.NodeDown, At: since, Deadline: since.Add(idlePause / 2)}})
+			f.do(state.Command{DeleteService: &state.DeleteService{Name: "stop"}}) // its lease would have the leader look again
+			f.answer("n2", ErrRefused)
+			i := api.Instance{Service: "app", ID: "stuck", Pin: "n2"} // makes the leader pause after an empty plan
+			i.SetDefaults()
+			f.do(state.Command{PutInstance: &state.PutInstance{Instance: i}})
+		})
+		between(t, "replaced", waitFor(t, func() bool { return f.on("replace") == "n1" }), 0, 2*idlePause)
+	})
+}
