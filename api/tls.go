@@ -176,6 +176,8 @@ type TLSOrder struct {
 	Names []string `json:"names"`
 	// At is the time of the next attempt, if it has to wait.
 	At time.Time `json:"at,omitzero"`
+	// EndedAt is the end of the former certificate, which still serves.
+	EndedAt time.Time `json:"ended_at,omitzero"`
 	// Problem says why it is missing. It is empty while the order only waits for its turn.
 	Problem string `json:"problem,omitempty"`
 }

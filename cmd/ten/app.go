@@ -32,9 +32,10 @@ type app struct {
 	json    bool
 	noColor bool
 
-	noting  sync.Mutex               // a narrator writes to stderr beside the command
-	aged    bool                     // the user was told that the answers are old
-	waiting atomic.Pointer[progress] // the progress line, while there is one
+	noting    sync.Mutex               // a narrator writes to stderr beside the command
+	aged      bool                     // the user was told that the answers are old
+	toldPlain bool                     // the warning of an unencrypted token was given
+	waiting   atomic.Pointer[progress] // the progress line, while there is one
 
 	parsed bool // the command line is parsed: later errors are not about usage
 }

@@ -176,13 +176,21 @@ func (a *app) turnOf(o *api.TLSOrder) string {
 	return a.within(o.At)
 }
 
+// lackOf tells a host that never had a certificate from one whose certificate has ended.
+func lackOf(o *api.TLSOrder) string {
+	if o.EndedAt.IsZero() {
+		return "missing"
+	}
+	return "ended"
+}
+
 // certificateTable lists the queue in its order, then the certificates by their ends.
 func (a *app) certificateTable(s *api.TLSStatus) *table {
-	color := func(cell string) string { return map[string]string{"missing": styleYellow}[cell] }
+	color := func(cell string) string { return map[string]string{"missing": styleYellow, "ended": styleRed}[cell] }
 	t := &table{columns: []column{{title: "HOSTS", min: 24}, {title: "VALID UNTIL", color: color}, {title: "RENEWS"}, {title: "ISSUER", min: 10, drop: 1}}}
 	for i := range s.Queue {
 		o := &s.Queue[i]
-		t.rows = append(t.rows, []string{firstOf(o.Names, len(o.Names)), "missing", a.turnOf(o), ""})
+		t.rows = append(t.rows, []string{firstOf(o.Names, len(o.Names)), lackOf(o), a.turnOf(o), ""})
 	}
 	for _, c := range byEnd(s.Certificates) {
 		if !ofCluster(c) {
@@ -263,7 +271,7 @@ func (a *app) printHost(s *api.TLSStatus, h hostCertificate) error {
 	place := slices.IndexFunc(s.Queue, func(o api.TLSOrder) bool { return slices.Equal(o.Names, h.Order.Names) }) + 1
 	return a.printWrapped([][2]string{
 		{"names", strings.Join(h.Order.Names, ", ")},
-		{"missing", fmt.Sprintf("number %d of %d in the queue", place, s.Missing)},
+		{lackOf(h.Order), fmt.Sprintf("number %d of %d in the queue", place, s.Missing)},
 		{"order", a.turnOf(h.Order)},
 		{"problem", cmp.Or(h.Order.Problem, s.AuthorityProblem)},
 	})

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api/client"
+	"github.com/tenement-fleet/tenement/internal/hostname"
 	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
@@ -142,7 +143,17 @@ func (a *app) connect(options ...func(*client.Config)) (*client.Client, error) {
 	if token == "" && !slices.ContainsFunc(names, func(n string) bool { return !isLocal(n) }) {
 		token = a.savedToken()
 	}
+	if i := slices.IndexFunc(names, isPlainAndPublic); i >= 0 && token != "" && !a.toldPlain {
+		a.toldPlain = true
+		a.tell("warning", "the token goes unencrypted to "+names[i]+": write https:// if that server has HTTPS")
+	}
 	return a.clientOf(names, token, options...)
+}
+
+// isPlainAndPublic reports whether an endpoint is plain HTTP to a public name.
+func isPlainAndPublic(name string) bool {
+	u, err := url.Parse(name)
+	return err == nil && u.Scheme == "http" && net.ParseIP(u.Hostname()) == nil && !hostname.Private(u.Hostname())
 }
 
 func (a *app) clientOf(names []string, token string, options ...func(*client.Config)) (*client.Client, error) {

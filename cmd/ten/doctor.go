@@ -59,7 +59,7 @@ func (a *app) examine(ctx context.Context, port int, o config.Options) []api.Cap
 	list := a.examineMachine(ctx, port, tls)
 	if err != nil {
 		first, _, _ := strings.Cut(err.Error(), "\n")
-		list = append(list, lacking("configuration", "'ten config' names every mistake; until they are mended, nothing is checked for HTTPS", "%s", first))
+		list = append(list, needed(lacking("configuration", "'ten config' names every mistake; until they are mended, nothing is checked for HTTPS", "%s", first)))
 	}
 	if a.hooks.Capabilities != nil {
 		dir, _ := a.dataDirectory() // examineMachine reports its error

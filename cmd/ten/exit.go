@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -207,7 +208,10 @@ func (a *app) hint(err error) string {
 
 func (a *app) unreachableHint(un *client.UnreachableError) string {
 	socket := strings.HasPrefix(un.Endpoint, "unix://")
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](un.Err)
 	switch {
+	case untrusted:
+		return "name a file with the root of its certificate in TENEMENT_CA: 'ten cluster ca' on a server prints the cluster's own"
 	case socket && errors.Is(un.Err, fs.ErrPermission):
 		return "the socket is for root and the server's own user: use sudo, or --server http://127.0.0.1:8080 with a token"
 	case len(a.serverNames()) > 0:

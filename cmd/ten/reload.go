@@ -47,6 +47,11 @@ loads an app's new code.`,
 			if err := a.printResult(out, "the server has read its configuration again"); err != nil {
 				return err
 			}
+			if s, err := fetch(cmd.Context(), a, "asking for warnings", answerTime, (*client.Client).TLSStatus); err == nil { // the reload has worked
+				for _, w := range s.Warnings {
+					a.tell("warning", w)
+				}
+			}
 			return a.awaitFile(cmd.Context(), before, p)
 		},
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
+	"github.com/tenement-fleet/tenement/internal/hostname"
 )
 
 func (a *app) routesCommand() *cobra.Command {
@@ -180,6 +181,9 @@ func (o *routeFlags) add(a *app, cmd *cobra.Command) {
 func (o *routeFlags) apply(given func(flag string) bool, r *api.Route) error {
 	if given("host") {
 		r.Hosts = withoutEmpty(o.hosts)
+		for i, host := range r.Hosts {
+			r.Hosts[i] = hostname.Normal(host)
+		}
 	}
 	if given("path") {
 		r.Paths = withoutEmpty(o.paths)

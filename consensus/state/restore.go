@@ -281,6 +281,17 @@ func (v *View) WithSealedVariables(f func(ref api.Ref, name, stored string) stri
 	return newView(t.data)
 }
 
+// WithSealedOf returns v with those sealed values of now whose names are chosen.
+func (v *View) WithSealedOf(now *View, chosen func(name string) bool) *View {
+	d := v.data
+	for s := range now.sealed.all() {
+		if chosen(s.Name) {
+			d.sealed = d.sealed.put(s)
+		}
+	}
+	return newView(d)
+}
+
 // Over returns v, the state of a snapshot, as it is when it replaces now at the given index and
 // time. The cluster keeps its id, its nodes and the phase of its secret's rotation. Nodes that
 // only the snapshot has are down. Instances keep their present data.

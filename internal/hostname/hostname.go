@@ -1,9 +1,10 @@
-// Package hostname tells how a DNS name stands to the public suffix list.
+// Package hostname reads DNS names, and tells how they stand to the public suffix list.
 package hostname
 
 import (
 	"strings"
 
+	"golang.org/x/net/idna"
 	"golang.org/x/net/publicsuffix"
 )
 
@@ -21,6 +22,16 @@ func Registered(name string) string {
 	name = strings.TrimPrefix(name, "*.")
 	if registered, err := publicsuffix.EffectiveTLDPlusOne(name); err == nil {
 		return registered
+	}
+	return name
+}
+
+// Normal returns a name that somebody has typed as DNS and browsers send it: in lower case, without
+// the last dot, and bücher.example as xn--bcher-kva.example. What is no name stays invalid.
+func Normal(name string) string {
+	name = strings.ToLower(strings.TrimSuffix(name, "."))
+	if ascii, err := idna.Lookup.ToASCII(name); err == nil {
+		return ascii
 	}
 	return name
 }

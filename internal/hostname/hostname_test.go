@@ -15,3 +15,11 @@ func TestNames(t *testing.T) {
 		}
 	}
 }
+
+func TestNormal(t *testing.T) {
+	for name, want := range map[string]string{"Example.COM.": "example.com", "Bücher.example": "xn--bcher-kva.example", "a_b.test": "a_b.test", "a b": "a b"} {
+		if got := Normal(name); got != want {
+			t.Errorf("Normal(%q) = %q, want %q", name, got, want)
+		}
+	}
+}

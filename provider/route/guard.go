@@ -57,7 +57,7 @@ func withGuard(all map[string]schema.Attribute) map[string]schema.Attribute {
 			MarkdownDescription: "Passwords by user name, for HTTP Basic. Terraform keeps them neither in the state nor in the plan. Write-only: needs Terraform 1.11. " +
 				"A password is written when its user is new, and when `passwords_wo_version` changes. Left out, the route keeps the users that it has; `{}` removes them.",
 		},
-		"passwords_wo_version": schema.Int64Attribute{Optional: true, MarkdownDescription: "Change it to have the values of `passwords_wo` written again."},
+		"passwords_wo_version": schema.Int64Attribute{Optional: true, MarkdownDescription: "Change it to have the values of `passwords_wo` written again. No plan notices a password that was changed elsewhere."},
 		"users": schema.ListAttribute{
 			Computed: true, ElementType: types.StringType,
 			MarkdownDescription: "The names of the users who have a password.",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/acmetest"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/provider/acctest"
 	"github.com/tenement-fleet/tenement/provider/internal/managed"
 )
@@ -103,4 +104,16 @@ func TestPlan(t *testing.T) {
 	run(untrusting, "1 added", "apply", "-auto-approve")
 	await(t, c, func(s *api.TLSStatus) bool { return s.AuthorityProblem != "" })
 	run(untrusting, `No changes.*Warning: No certificate can be ordered.*unknown\s+root`, "plan")
+}
+
+// 'ten install --email' leaves settings behind, which an apply replaces.
+func TestReplacesAServersOwn(t *testing.T) {
+	ca := acmetest.Start(t, acmetest.Config{})
+	c := acctest.Here(t, 1, acctest.Config{TOML: fmt.Sprintf("%stls_port = %d\n[settings.tls]\nenabled = true\nacme_email = 'file@example.com'\nacme_directory = %q\n",
+		domain, nettest.ReservePort(t), ca.Directory)})
+	await(t, c, func(s *api.TLSStatus) bool { return s.Authority != "" })
+	acctest.Run(t, resource.TestStep{
+		Config: c.HCL("resource \"ten_settings\" \"a\" {\nemail = \"ops@example.com\"\ndirectory = %q\n}\n", ca.Directory),
+		Check:  resource.TestCheckResourceAttr("ten_settings.a", "email", "ops@example.com"),
+	})
 }

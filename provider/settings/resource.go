@@ -87,7 +87,7 @@ func New() resource.Resource {
 		},
 		Revision: func(a *api.ACME) uint64 { return a.Revision },
 		Same:     func(a, b *api.ACME) bool { return reflect.DeepEqual(declared(*a), declared(*b)) },
-		Validate: (*api.ACME).Validate, Claim: claim, Secrets: secrets, Plan: plan, Track: warnOfProblem,
+		Validate: (*api.ACME).Validate, Secrets: secrets, Plan: plan, Track: warnOfProblem,
 	})
 }
 
@@ -107,23 +107,19 @@ func declared(a api.ACME) api.ACME {
 }
 
 // put refuses to create settings that exist, although the API accepts equal ones. A renamed resource
-// would otherwise take over the settings that the same apply deletes.
+// would otherwise take over the settings that the same apply deletes. It does replace a server's own.
 func put(ctx context.Context, c *client.Client, a *api.ACME, ifMatch *uint64) (*api.ACME, error) {
 	if ifMatch != nil && *ifMatch == 0 {
-		if _, err := c.ACME(client.Consistent(ctx)); err == nil {
+		switch have, err := c.ACME(client.Consistent(ctx)); {
+		case err == nil && have.Source == api.SourceFile:
+			ifMatch = &have.Revision
+		case err == nil:
 			return nil, api.Errorf(api.CodeStaleRevision, "the cluster has settings for certificates")
-		} else if !managed.IsCode(err, api.CodeNotFound) {
+		case !managed.IsCode(err, api.CodeNotFound):
 			return nil, err
 		}
 	}
 	return c.PutACME(ctx, a, ifMatch)
-}
-
-func claim(a *api.ACME) error {
-	if a.Source != api.SourceAPI {
-		return api.Errorf(api.CodeConflict, "a server's flags or tenement.toml declare the settings: run 'ten certs set --email %s', and import them", a.Email)
-	}
-	return nil
 }
 
 // secrets adds the configured secrets to every write, because the cluster drops them with their provider.

@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,8 @@ type account struct {
 	// Problem says why the last leader could not use the account under these Settings.
 	Problem  string `json:"problem,omitempty"`
 	Settings uint64 `json:"settings,omitempty"`
+	// Domain is the last leader's. Each server has its own.
+	Domain string `json:"domain,omitempty"`
 }
 
 // authority is a certificate authority at which the cluster has an account.
@@ -58,18 +61,25 @@ func (k *Keeper) connect(ctx context.Context, settings api.ACME) *authority {
 			problem = hideSecrets(settings, fmt.Sprintf("the authority at %s can't be used: %v", settings.Directory, explain(err)))
 			k.cfg.Logger.Warn("no certificate can be ordered", "error", problem, "retry_in", pause)
 		}
-		v := k.cfg.State.View()
-		if have := (account{}); k.load(v, sealedAccount, &have) == nil && (have.Problem != problem || problem != "" && have.Settings != settings.Revision) {
-			have.Problem, have.Settings = problem, settings.Revision
-			err = errors.Join(err, k.store(ctx, v, sealedAccount, have))
-		}
-		if err == nil {
+		if errors.Join(err, k.noteAccount(ctx, problem, settings.Revision)) == nil {
 			return a
 		}
 		if !within.Pause(ctx, pause) {
 			return nil
 		}
 	}
+}
+
+// noteAccount writes only what has changed.
+func (k *Keeper) noteAccount(ctx context.Context, problem string, settings uint64) error {
+	v, have := k.cfg.State.View(), account{}
+	if err := k.load(v, sealedAccount, &have); err != nil {
+		return err
+	}
+	if have.Problem == problem && have.Settings == settings && have.Domain == k.cfg.Domain {
+		return nil
+	}
+	return k.store(ctx, v, sealedAccount, account{Key: have.Key, Problem: problem, Settings: settings, Domain: k.cfg.Domain})
 }
 
 func (k *Keeper) signIn(ctx context.Context, a *authority) (err error) {
@@ -190,14 +200,15 @@ var advice = map[string]string{
 
 // explain replaces the library's account of an error by its cause, and says what to do.
 func explain(err error) error {
+	if errors.Is(err, errProvider) {
+		return err
+	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return errors.New("its certificate has an unknown root: give that root with --acme-ca")
+		return errors.New("the authority's certificate has an unknown root: give that root with --acme-ca")
 	}
-	if e, ok := errors.AsType[*net.DNSError](err); ok && !errors.Is(err, errProvider) {
-		return fmt.Errorf("look up %s: %s", e.Name, cause(e))
-	}
-	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "dial" && !errors.Is(err, errProvider) {
-		return e
+	if e, ok := errors.AsType[*url.Error](err); ok {
+		parts := strings.Split(e.Err.Error(), ": ") // the others have ports that differ each time
+		return fmt.Errorf("the authority does not answer the leader (%s): check its status, the leader's DNS and its way to the internet", parts[len(parts)-1])
 	}
 	p, ok := errors.AsType[acme.Problem](err)
 	if !ok {

@@ -108,7 +108,7 @@ func (c *check) run(ctx context.Context, resolver *net.Resolver) (tlsOnly bool, 
 		case f == foundNoRoute:
 			doubt = "; this server can't reach " + record + ": remove the record unless it leads here"
 		case f == foundSilence && (!someAnswer || !c.someDown):
-			return false, "", fmt.Errorf("%s answers on neither port %d nor %d: correct the record, open the ports, or name a DNS provider; "+
+			return false, "", fmt.Errorf("%s answers on neither port %d nor %d: correct the record, or open the ports; "+
 				"if only this server can't reach that address, set skip_check", record, c.httpPort, c.tlsPort)
 		}
 	}
@@ -128,7 +128,7 @@ func (c *check) addresses(ctx context.Context, resolver *net.Resolver) ([]netip.
 	if e, ok := errors.AsType[*net.DNSError](err); ok && e.IsNotFound {
 		return nil, errors.New("it has no A or AAAA record: add one that leads to this cluster")
 	} else if ok {
-		return nil, fmt.Errorf("its addresses can't be looked up: %s", cause(e))
+		return nil, fmt.Errorf("its addresses can't be looked up (%s): check that it has an A or AAAA record, and that its name servers answer", cause(e))
 	} else if err != nil {
 		return nil, err
 	}

@@ -76,10 +76,16 @@ func (d *dnsProvider) call(ctx context.Context, c acme.Challenge, f func(ctx con
 }
 
 func (d *dnsProvider) add(ctx context.Context, c acme.Challenge) error {
-	if err := d.call(ctx, c, d.Present); err != nil {
-		return fmt.Errorf("%w has not added %s: %w: check its variables", errProvider, c.DNS01TXTRecordName(), err)
+	err := d.call(ctx, c, d.Present)
+	if err == nil {
+		return nil
 	}
-	return nil
+	record := dns01.GetChallengeInfo(ctx, c.Identifier.Value, c.KeyAuthorization)
+	if record.EffectiveFQDN != record.FQDN {
+		return fmt.Errorf("%w has not added %s: %w: a CNAME leads there from %s; if that is a wildcard's, give this name an empty TXT record",
+			errProvider, record.EffectiveFQDN, err, record.FQDN)
+	}
+	return fmt.Errorf("%w has not added %s: %w: check its variables", errProvider, record.FQDN, err)
 }
 
 // remove goes on for a moment after ctx has ended. A record that stays does no harm.

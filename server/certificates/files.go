@@ -1,18 +1,13 @@
 package certificates
 
 import (
-	"cmp"
+	"bytes"
 	"context"
-	"crypto/sha256"
-	"crypto/tls"
-	"errors"
-	"fmt"
-	"os"
 	"slices"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/typed"
+	"github.com/tenement-fleet/tenement/internal/keypair"
 	"github.com/tenement-fleet/tenement/internal/within"
 )
 
@@ -23,7 +18,6 @@ const fileEvery = 2 * time.Second
 // fileCertificate is the last usable content of a pair of files.
 type fileCertificate struct {
 	*served
-	sum [sha256.Size]byte
 	// problem says why the files' present content is not used.
 	problem string
 }
@@ -48,29 +42,16 @@ func (k *Keeper) openFiles() error {
 	return nil
 }
 
-// readFiles reads the i-th pair. It returns have if nothing has changed.
+// readFiles reads the i-th pair. An unchanged certificate keeps its staple.
 func (k *Keeper) readFiles(i int, have *fileCertificate) (*fileCertificate, error) {
-	name, keyName := k.cfg.CertFiles[i], k.cfg.CertFiles[i]
-	if len(k.cfg.KeyFiles) > 0 {
-		keyName = k.cfg.KeyFiles[i]
-	}
-	chain, chainErr := os.ReadFile(name)
-	key, keyErr := os.ReadFile(keyName)
-	if err := cmp.Or(chainErr, keyErr); err != nil {
-		return nil, fmt.Errorf("read certificate: %w", err)
-	}
-	sum := sha256.Sum256(slices.Concat(chain, key))
-	if have != nil && have.sum == sum {
-		return &fileCertificate{served: have.served, sum: sum}, nil
-	}
-	c, err := tls.X509KeyPair([]byte(typed.Decode(chain)), []byte(typed.Decode(key)))
-	if err == nil && len(c.Leaf.DNSNames) == 0 {
-		err = errors.New("it has no DNS name, and browsers ignore the common name")
-	}
+	c, err := keypair.Read(k.cfg.CertFiles, k.cfg.KeyFiles, i)
 	if err != nil {
-		return nil, fmt.Errorf("read certificate %s with the key in %s: %w: want PEM, the host's certificate first, and its key without a password", name, keyName, err)
+		return nil, err
 	}
-	return &fileCertificate{served: &served{leaf: c.Leaf, plain: c}, sum: sum}, nil
+	if have != nil && slices.EqualFunc(have.plain.Certificate, c.Certificate, bytes.Equal) {
+		return &fileCertificate{served: have.served}, nil
+	}
+	return &fileCertificate{served: &served{leaf: c.Leaf, plain: c}}, nil
 }
 
 // fileFor returns the first file's certificate that covers a host and has not ended, or nil.
@@ -83,6 +64,10 @@ func (k *Keeper) fileFor(host string, now time.Time) *served {
 	return nil
 }
 
+func (k *Keeper) inFile(now time.Time) func(host string) bool {
+	return func(host string) bool { return k.fileFor(host, now) != nil }
+}
+
 // watchFiles keeps serving the last usable pair, because the two files are not replaced at once.
 func (k *Keeper) watchFiles(ctx context.Context) {
 	warned := make([]int, len(k.cfg.CertFiles))
@@ -91,7 +76,7 @@ func (k *Keeper) watchFiles(ctx context.Context) {
 		for i, have := range files {
 			f, err := k.readFiles(i, have)
 			if err != nil {
-				f = &fileCertificate{have.served, have.sum, err.Error()}
+				f = &fileCertificate{have.served, err.Error()}
 			}
 			if f.served != have.served {
 				warned[i] = 0

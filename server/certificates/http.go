@@ -4,7 +4,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -24,7 +23,7 @@ func (k *Keeper) Handler(next http.Handler) http.Handler {
 			if k.cfg.HSTS > 0 && k.isTrusted(hostOf(r)) {
 				w.Header().Set("Strict-Transport-Security", hsts)
 			}
-		case !challenged && mayRedirect(r):
+		case !challenged && mayRedirect(r) && (!isPlainPath(r.URL.Path) || k.cfg.AsksPassword(r.Host, r.URL.Path)):
 			if host, now := hostOf(r), k.cfg.Now(); k.find(host, now).valid(now) && k.cfg.Knows(host) {
 				http.Redirect(w, r, k.secureURL(r, host), http.StatusPermanentRedirect) //nolint:gosec // the host is one of the cluster's
 				return
@@ -62,16 +61,18 @@ func hostOf(r *http.Request) string {
 	return strings.ToLower(strings.TrimSuffix(host, "."))
 }
 
-// plainPaths stay on HTTP, because released clients and load balancers follow no redirect.
-var plainPaths = []string{"api", "health", "metrics", "terraform"}
+// isPlainPath reports whether a path stays on HTTP, because released clients and load balancers follow
+// no redirect.
+func isPlainPath(path string) bool {
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	return first == "api" || first == "health" || first == "metrics" || first == "terraform"
+}
 
 // mayRedirect believes anybody who says that the visitor came by HTTPS. A lie only keeps the liar on HTTP,
 // and disbelief would send the visitors of a CDN round in a loop.
 func mayRedirect(r *http.Request) bool {
-	path, rooted := strings.CutPrefix(r.URL.Path, "/")
-	first, _, _ := strings.Cut(path, "/")
 	said := strings.ToLower(r.Header.Get("X-Forwarded-Proto") + r.Header.Get("Forwarded"))
-	return rooted && (r.Method == http.MethodGet || r.Method == http.MethodHead) && !slices.Contains(plainPaths, first) &&
+	return strings.HasPrefix(r.URL.Path, "/") && (r.Method == http.MethodGet || r.Method == http.MethodHead) &&
 		!strings.Contains(said, "https") && !strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 

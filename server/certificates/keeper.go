@@ -7,10 +7,12 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus"
 	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/consensus/state"
@@ -30,6 +32,8 @@ type Config struct {
 	Subdomains []string
 	// Knows reports whether a host leads to something that exists.
 	Knows func(host string) bool
+	// AsksPassword reports whether a visitor has to give a password there.
+	AsksPassword func(host, path string) bool
 
 	// Enabled makes this server serve the certificates, and send visitors to TLSPort. Without it the
 	// server still orders as the leader.
@@ -62,8 +66,8 @@ type Keeper struct {
 	challenges sync.Map // host → peering.Challenge
 	visits     chan string
 
-	declares   atomic.Bool            // the file has settings
-	undeclared atomic.Pointer[string] // why the file's settings are not in effect
+	declared   atomic.Pointer[api.ACME] // the file's settings, without their secrets
+	undeclared atomic.Pointer[string]   // why the file's settings are not in effect
 	index      index
 	surveys    surveys
 }
@@ -93,6 +97,11 @@ func (k *Keeper) Run(ctx context.Context) {
 	if len(k.cfg.CertFiles) > 0 {
 		wg.Go(func() { k.watchFiles(ctx) })
 	}
+}
+
+// Owns reports whether a sealed value is a certificate, or needed to order them.
+func Owns(name string) bool {
+	return name == sealedSettings || name == sealedAccount || strings.HasPrefix(name, recordPrefix)
 }
 
 func offer[T any](to chan<- T, value T) bool {

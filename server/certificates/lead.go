@@ -170,7 +170,7 @@ func (l *lead) step(ctx context.Context, v *state.View, a *authority) time.Time 
 func (k *Keeper) queueInput(v *state.View, settings api.ACME) queueInput {
 	in := queueInput{records: k.records(v), settings: settings, now: k.cfg.Now().UTC()}
 	if settings.Email != "" {
-		in.wants = wanted(v, k.cfg.Domain, k.cfg.Subdomains, settings, func(host string) bool { return k.fileFor(host, in.now) != nil })
+		in.wants = wanted(v, k.cfg.Domain, k.cfg.Subdomains, settings, k.inFile(in.now))
 	}
 	return in
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/go-acme/lego/v5/providers/dns/cloudflare"
 	"github.com/go-acme/lego/v5/providers/dns/digitalocean"
 	"github.com/go-acme/lego/v5/providers/dns/dnsupdate"
-	"github.com/go-acme/lego/v5/providers/dns/exec"
 	"github.com/go-acme/lego/v5/providers/dns/gandiv5"
 	"github.com/go-acme/lego/v5/providers/dns/hetzner"
 	"github.com/go-acme/lego/v5/providers/dns/httpreq"
@@ -42,7 +41,8 @@ func openProvider(name string, env map[string]string) (challenge.Provider, error
 	case "dnsupdate":
 		return openDNSUpdate(env)
 	case "exec":
-		return openExec(env)
+		between, err := seconds(env, "EXEC_SEQUENCE_INTERVAL", time.Minute)
+		return hook{program: env["EXEC_PATH"], raw: env["EXEC_MODE"] == "RAW", between: between}, err
 	case "gandiv5":
 		c := gandiv5.NewDefaultConfig()
 		c.PersonalAccessToken = env[gandiv5.EnvPersonalAccessToken]
@@ -83,15 +83,6 @@ func openDNSUpdate(env map[string]string) (_ challenge.Provider, err error) {
 		return nil, err
 	}
 	return dnsupdate.NewDNSProviderConfig(c)
-}
-
-func openExec(env map[string]string) (_ challenge.Provider, err error) {
-	c := exec.NewDefaultConfig()
-	c.Program, c.Mode = env[exec.EnvPath], env[exec.EnvMode]
-	if c.SequenceInterval, err = seconds(env, exec.EnvSequenceInterval, c.SequenceInterval); err != nil {
-		return nil, err
-	}
-	return exec.NewDNSProviderConfig(c)
 }
 
 func openHTTPReq(env map[string]string) (_ challenge.Provider, err error) {

@@ -105,12 +105,9 @@ func (k *Keeper) DeleteACME(ctx context.Context, ifMatch *uint64) error {
 	return k.cfg.State.DeleteSealed(ctx, sealedSettings, revisionOf(v, sealedSettings))
 }
 
-const overruledText = "this server's own settings for certificates have no effect: those of 'ten certs set' or Terraform hold until 'ten certs off'"
-
 // Declare stores the settings of this node's file, and tries until that succeeds. Settings that came
 // by the API stay, so that a restart does not undo 'ten certs set' or Terraform.
 func (k *Keeper) Declare(ctx context.Context, read func() (api.ACME, error)) {
-	k.declares.Store(true)
 	defer k.undeclared.Store(nil)
 	for pause := time.Second; ; pause = min(2*pause, time.Minute) {
 		err := k.declare(ctx, read)
@@ -128,14 +125,33 @@ func (k *Keeper) declare(ctx context.Context, read func() (api.ACME, error)) err
 	if err != nil {
 		return err
 	}
-	have, _ := k.settingsIn(v)
-	if have.Source == api.SourceAPI {
-		k.cfg.Logger.Warn(overruledText)
-		return nil
-	}
 	a, err := read()
-	if a.Source = api.SourceFile; err == nil {
-		_, err = k.PutACME(k.asNode(ctx), a, &have.Revision)
+	if err != nil {
+		return err
 	}
+	a.Source = api.SourceFile
+	k.declared.Store(&api.ACME{Email: a.Email, Directory: a.Directory, DNSProvider: a.DNSProvider})
+	have, _ := k.settingsIn(v)
+	if why := k.overruled(have); have.Source == api.SourceAPI {
+		k.cfg.Logger.Warn(why)
+		return nil
+	} else if why != "" {
+		k.cfg.Logger.Warn("this server's settings for certificates replace the cluster's", "authority", a.Directory, "former_authority", have.Directory)
+	}
+	_, err = k.PutACME(k.asNode(ctx), a, &have.Revision)
 	return err
+}
+
+// overruled says why this server's own settings are not the cluster's; "" if they are, or if it has none.
+func (k *Keeper) overruled(cluster api.ACME) string {
+	switch own := k.declared.Load(); {
+	case own == nil || cluster.Email == "":
+		return ""
+	case cluster.Source == api.SourceAPI:
+		return "this server's own settings for certificates have no effect: those of 'ten certs set' or Terraform hold until 'ten certs off'"
+	case own.Email != cluster.Email || own.Directory != cluster.Directory || own.DNSProvider != cluster.DNSProvider:
+		return "another server has started with other settings for certificates, and the last to start wins: give all the same, or use 'ten certs set'"
+	default:
+		return ""
+	}
 }

@@ -26,6 +26,7 @@ const (
 type survey struct {
 	status   api.TLSStatus
 	problems []api.Health
+	ended    []api.TLSCertificate // hosts still need them
 }
 
 // surveys keeps the last survey. Anybody may ask for the cluster's health, and a survey goes through all hosts.
@@ -62,14 +63,11 @@ func (k *Keeper) survey(v *state.View) *survey {
 		s.alarm("not set", err.Error())
 	}
 	due := queue(in)
-	if have := (account{}); k.load(v, sealedAccount, &have) == nil && have.Problem != "" && have.Settings == settings.Revision {
-		s.status.AuthorityProblem = have.Problem
-		if s.warn(have.Problem); len(due) > 0 {
-			s.addProblem("certificates", api.StateFailed, have.Problem)
-		}
-	}
 	if settings.Email != "" {
+		k.addAccount(s, v, settings, len(due) > 0)
 		k.addAdvice(s, settings)
+	} else if k.cfg.Enabled && len(k.cfg.CertFiles) > 0 {
+		k.addUncovered(s, v, in.now)
 	}
 	s.addWeekly(in, due)
 	s.addFiles(*k.files.Load(), in.now)
@@ -93,12 +91,35 @@ func (s *survey) alarm(state api.State, text string) {
 	s.addProblem("certificates", state, text)
 }
 
+// addAccount reports what the leader has noted. A failing authority is a problem once an order is due.
+func (k *Keeper) addAccount(s *survey, v *state.View, settings api.ACME, due bool) {
+	var have account
+	if k.load(v, sealedAccount, &have) != nil || have.Settings != settings.Revision {
+		return
+	}
+	if s.status.AuthorityProblem = have.Problem; have.Problem != "" {
+		if s.warn(have.Problem); due {
+			s.addProblem("certificates", api.StateFailed, have.Problem)
+		}
+	}
+	if have.Domain != k.cfg.Domain {
+		s.alarm("other domain", "the leader orders certificates for "+have.Domain+", and this server's domain is "+k.cfg.Domain+": give all servers the same")
+	}
+}
+
+// addUncovered is for a server that has only files. A bought wildcard covers no instance's host.
+func (k *Keeper) addUncovered(s *survey, v *state.View, now time.Time) {
+	if lacking := wanted(v, k.cfg.Domain, k.cfg.Subdomains, api.ACME{}, k.inFile(now)); len(lacking) > 0 {
+		s.warn(fmt.Sprintf("no certificate file covers %s (hosts without one: %d): add a file, or order the rest with 'ten certs set --email'", lacking[0].names[0], len(lacking)))
+	}
+}
+
 func (k *Keeper) addAdvice(s *survey, settings api.ACME) {
 	if !k.cfg.Enabled {
 		s.warn("this server does not serve the certificates: start it with --tls")
 	}
-	if k.declares.Load() && settings.Source == api.SourceAPI {
-		s.warn(overruledText)
+	if why := k.overruled(settings); why != "" {
+		s.warn(why)
 	}
 	if settings.Directory == api.LetsEncryptStaging {
 		s.warn("certificates come from Let's Encrypt's test system, which browsers do not trust: turn staging off once they arrive")
@@ -183,7 +204,10 @@ func (s *survey) addQueue(in queueInput, due []order) {
 		if o.at.After(in.now) && o.refusal == "" {
 			one.At = o.at
 		}
-		if one.Problem != "" && (o.own || o.exists() || o.Failures > 0) {
+		if o.exists() {
+			one.EndedAt, s.ended = o.NotAfter, append(s.ended, o.describe())
+			s.addEnding(o.describe(), in.now, cmp.Or(one.Problem, "the leader has not renewed it yet"))
+		} else if one.Problem != "" && (o.own || o.Failures > 0) {
 			s.addProblem("certificate "+o.names[0], "missing", one.Problem)
 		}
 		if one.Problem == "" && o.overWeekly {
@@ -211,12 +235,13 @@ func (*Keeper) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. No label names a host, so the series stay few.
 func (k *Keeper) Collect(to chan<- prometheus.Metric) {
-	status := &k.recentSurvey().status
+	s := k.recentSurvey()
+	status := &s.status
 	if status.Authority == "" && len(status.Certificates) == 0 {
 		return
 	}
 	count, first, failing := map[api.CertificateSource]int{}, map[api.CertificateSource]time.Time{}, 0
-	for _, c := range status.Certificates {
+	for _, c := range slices.Concat(status.Certificates, s.ended) { // an alert must not stop at the end
 		if count[c.Source]++; count[c.Source] == 1 || c.NotAfter.Before(first[c.Source]) {
 			first[c.Source] = c.NotAfter
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/hostname"
 	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
@@ -202,6 +203,11 @@ func tableOf(setting string) string {
 }
 
 func (l *loader) checkSettings() {
+	for _, domain := range []*string{&l.cfg.Domain, &l.cfg.TLS.Domain} {
+		if normal := hostname.Normal(*domain); !validDomain(*domain) && validDomain(normal) {
+			*domain = normal
+		}
+	}
 	l.checkTLS()
 	l.checkCluster()
 	if !validDomain(l.cfg.Domain) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/hostname"
+	"github.com/tenement-fleet/tenement/internal/keypair"
 	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
@@ -141,6 +142,12 @@ func (l *loader) checkTLS() {
 	}
 	if len(c.KeyFiles) > 0 && len(c.KeyFiles) != len(c.CertFiles) {
 		l.addSetting("tls.key_files", strconv.Itoa(len(c.KeyFiles))+" files", "one for each of the "+strconv.Itoa(len(c.CertFiles))+" certificate files", "")
+	} else if !l.elsewhere && !l.pushed {
+		for i, name := range c.CertFiles {
+			if _, err := keypair.Read(c.CertFiles, c.KeyFiles, i); err != nil {
+				l.addSetting("tls.cert_files", quoted(name), "a certificate that can be served", err.Error())
+			}
+		}
 	}
 	if t.ACMEEmail != "" {
 		l.checkACME()

@@ -46,3 +46,14 @@ func TestDNSVariables(t *testing.T) {
 		}
 	}
 }
+
+// 'ten config' and 'ten doctor' find a pair that would keep the server from starting.
+func TestCertificateFilesAreChecked(t *testing.T) {
+	dir := write(t, map[string]string{fileName: "[settings]\ndomain = \"Bücher.example.\"\n[settings.tls]\nenabled = true\n", "a.pem": "no PEM"})
+	if c, err := Load(options(dir)); err != nil || c.Domain != "xn--bcher-kva.example" {
+		t.Errorf("got %+v, %v", c, err)
+	}
+	if _, err := Load(options(dir, "TENEMENT_TLS_CERT_FILES="+dir+"/a.pem")); err == nil || !strings.Contains(err.Error(), "want PEM") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -81,6 +81,8 @@ type Node struct {
 	now  func() time.Time
 	able machine.Abilities
 
+	httpPort string // an upgrade keeps it, whatever cfg says
+
 	registry  *prometheus.Registry
 	peers     *peers.Peers
 	storage   *storage.Store
@@ -118,7 +120,7 @@ type Node struct {
 // Open starts a node on the data directory. When it returns, the running programs are adopted and
 // requests can be answered. On an error it leaves nothing open.
 func Open(ctx context.Context, opts Config) (_ *Node, err error) {
-	n := &Node{cfg: opts.Config, log: opts.Logger, now: opts.Now, able: opts.Machine}
+	n := &Node{cfg: opts.Config, log: opts.Logger, now: opts.Now, able: opts.Machine, httpPort: opts.HTTPPort}
 	n.sizes.wanted = make(chan chan struct{})
 	n.life, n.end = context.WithCancelCause(context.Background())
 	defer func() {

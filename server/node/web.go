@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -65,6 +66,10 @@ func (n *Node) openCertificates(_ context.Context, opts Config) (err error) {
 		State: n.consensus, Calls: n.calls, Keyring: n.peers.Keyring, Seal: n.seal, Unseal: n.unseal,
 		Domain: n.router.Domain(), Subdomains: slices.Sorted(maps.Keys(n.cfg.Routing.Subdomain)), Knows: n.router.Knows,
 		Enabled: t.Enabled, HTTPPort: n.cfg.Port, TLSPort: n.cfg.TLSPort, CertFiles: n.cfg.CertFiles, KeyFiles: n.cfg.KeyFiles, HSTS: t.HSTS.Std(),
+		AsksPassword: func(host, path string) bool {
+			g := n.router.Match(host, path).Guard
+			return g != nil && g.AsksPassword()
+		},
 		Fallback: n.web.For, Version: opts.Version, Now: n.now, Logger: n.log,
 	})
 	if err != nil {
@@ -76,6 +81,9 @@ func (n *Node) openCertificates(_ context.Context, opts Config) (err error) {
 // tlsStatus describes the certificates of the TLS port.
 func (n *Node) tlsStatus() api.TLSStatus {
 	out := n.certificates.Status()
+	if want := strconv.Itoa(n.cfg.Port); n.cfg.Port != 0 && want != n.httpPort {
+		out.Warnings = append(out.Warnings, "HTTP stays on port "+n.httpPort+" until the server is restarted; the configuration says "+want)
+	}
 	if out.HTTPPort = n.cfg.Port; n.cfg.TLSPort == 0 {
 		return out
 	}

@@ -1,6 +1,7 @@
 package servertest_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -166,12 +167,22 @@ func TestCertificatesForEveryHost(t *testing.T) {
 			t.Errorf("server %d: got %s by %s, resumed %t, HSTS %q", node, res.Status, res.Proto, res.TLS.DidResume, hsts)
 		}
 	}
+	_, err := s.nodes[1].Client.PutRoute(t.Context(), &api.Route{
+		Name: "own", Hosts: []string{"www.customer.test"}, Backends: []api.Backend{{Service: "app"}},
+		Guard: &api.Guard{Users: []api.GuardUser{{Name: "me", Password: "sesame-open"}}, OpenDefaultHosts: true},
+	}, nil)
+	noError(t, err)
 	checkRedirects(t, s.nodes[1], s.ports[1])
 
 	before := s.await("shop.test", nil)
+	var snapshot bytes.Buffer
+	size, err := s.nodes[0].Client.SaveSnapshot(t.Context(), &snapshot)
+	noError(t, err)
 	rotate(t, s.nodes[0])
+	noError(t, s.nodes[0].Client.RestoreSnapshot(t.Context(), &snapshot, size, false))
+	catchUp(t, s.nodes...)
 	if !before.Equal(s.await("shop.test", nil)) || s.authority.Orders.Load() != 4 {
-		t.Error("the rotation of the secret has cost a certificate")
+		t.Error("the rotation of the secret, or a snapshot from before it, has cost a certificate")
 	}
 	if found := filesWith(t, s.nodes[0].DataDir, "ops@example.com"); len(found) > 0 {
 		t.Errorf("%v are not sealed", found)
@@ -184,6 +195,7 @@ func checkRedirects(t *testing.T, n *servertest.Node, tlsPort int) {
 		{"GET", alice + "/a%2Fb?c=d", "", "https://" + alice + "/a%2Fb?c=d"},
 		{"HEAD", "ALICE.app.shop.test.:8080/apis", "", fmt.Sprintf("https://%s:%d/apis", alice, tlsPort)},
 		{"GET", alice + "//other.test/", "", "https://" + alice + "//other.test/"},
+		{"GET", "www.customer.test/api/x", "", "https://www.customer.test/api/x"}, // before it asks for the password
 		{"POST", alice + "/", "", ""},
 		{"GET", alice + "/", "X-Forwarded-Proto", ""},
 		{"GET", alice + "/.well-known/acme-challenge/of-the-program", "", ""},
@@ -318,6 +330,12 @@ func TestRenewals(t *testing.T) {
 	})
 	if !leaf.Equal(s.await("shop.test", nil)) {
 		t.Error("the certificate was replaced")
+	}
+
+	s.advance(7 * day)
+	pollStore(t, "health after the end", func() bool { return hasProblem(t, s.nodes[0], "certificate shop.test: ended") })
+	if tel, err := s.nodes[0].Client.Telemetry(t.Context()); err != nil || tel.Metrics["tenement_certificates_failing"] != 3 {
+		t.Errorf("got %v, %v", tel, err)
 	}
 
 	// The authority has forgotten the account, and the certificate that the order replaces.

@@ -30,6 +30,7 @@ func TestCertificateFiles(t *testing.T) {
 		_, err := s.get(0, "alice.app.shop.test", trusting(c))
 		return err == nil
 	}
+	s.awaitText("no certificate file covers shop.test (hosts without one: 2)")
 	s.order(nil)
 	s.await("shop.test", nil)
 	s.await("app.shop.test", nil)
@@ -79,4 +80,13 @@ dns_env_file = "dns.env"
 	if a, err := s.nodes[0].Client.ACME(t.Context()); err != nil || a.Email != "ops@example.com" || !leaf.Equal(s.await("shop.test", nil)) {
 		t.Errorf("after a restart: %+v, %v", a, err)
 	}
+}
+
+// Only the leader's domain gets certificates.
+func TestServerWithAnotherDomain(t *testing.T) {
+	t.Parallel()
+	s := startSecured(t, 1, true, acmetest.Config{}, "")
+	s.order(nil)
+	other := servertest.Start(t, servertest.Config{Name: "other", TOML: "[settings]\ndomain = 'other.test'\n", Join: s.nodes})
+	pollStore(t, "health", func() bool { return hasProblem(t, other, "the leader orders certificates for shop.test") })
 }

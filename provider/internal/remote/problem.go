@@ -89,7 +89,7 @@ func resolves(ctx context.Context, in Schema, p path.Path) bool {
 func advice(err error) string {
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		return "\n\nNobody here trusts the server's certificate. If it is the cluster's own, print its authority by `ten cluster ca` on a server, " +
-			"and give that as the provider's ca or in TEN_CA."
+			"and give that as the provider's ca or in TEN_CA. For a certificate that `ten certs` lists, give the root of its issuer."
 	}
 	if name, ok := errors.AsType[x509.HostnameError](err); ok {
 		return "\n\nThe server's certificate is for other names. Start it with --tls-name " + name.Host + ", or use one that it has."
