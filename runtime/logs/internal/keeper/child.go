@@ -45,8 +45,8 @@ type child struct {
 	release sync.Once
 }
 
-// startChild starts a keeper in a session of its own. It has no descriptors but its end of a socket
-// and the pipes' directory, to notice when that is deleted.
+// startChild starts a keeper in a session of its own. It has no descriptors but its end of a socket,
+// the pipes' directory, to notice when that is deleted, and its own program.
 func startChild(dir, boot string) (_ *child, err error) {
 	file, err := program()
 	if err != nil {
@@ -63,8 +63,9 @@ func startChild(dir, boot string) (_ *child, err error) {
 		return nil, fmt.Errorf("start keeper: %w", err)
 	}
 	defer theirs.Close() //nolint:errcheck // our copy of the child's end
-	p, err := os.StartProcess(fmt.Sprintf("/proc/self/fd/%d", file.Fd()), []string{"ten: keeper of output pipes"}, &os.ProcAttr{
-		Dir: "/", Env: []string{}, Files: []*os.File{theirs, d, d}, Sys: &syscall.SysProcAttr{Setsid: true},
+	// The program must be one of Files. StartProcess overwrites the descriptor after the highest of them.
+	p, err := os.StartProcess("/proc/self/fd/2", []string{"ten: keeper of output pipes"}, &os.ProcAttr{
+		Dir: "/", Env: []string{}, Files: []*os.File{theirs, d, file}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start keeper: %w", err), conn.Close())

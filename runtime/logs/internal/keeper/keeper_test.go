@@ -169,7 +169,7 @@ func TestAlone(t *testing.T) {
 		link, _ := os.Readlink(proc + "fd/" + e.Name())
 		links = append(links, strings.TrimRight(strings.TrimPrefix(link, dir), "[]:0123456789"))
 	}
-	if got := strings.Join(links, " "); got != "socket   /a" {
+	if got := strings.Join(links, " "); got != "socket  /memfd:ten-keeper (deleted) /a" {
 		t.Errorf("descriptors: %q", got)
 	}
 	if sid, err := unix.Getsid(pid); sid != pid || err != nil {
