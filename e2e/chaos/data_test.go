@@ -135,6 +135,7 @@ func TestMoveFaults(t *testing.T) {
 				return from, to, b.meanwhile(k.path()+"/migrate", api.Move{To: to.name})
 			}
 			for n := range *moves {
+				b.until("no server is behind", patience, b.noneBehind)
 				begin, stop, k := time.Now(), b.write(), b.pickBook()
 				_, _, result := move(k) // shows how long a move takes
 				if err := <-result; err != nil {
@@ -158,6 +159,20 @@ func TestMoveFaults(t *testing.T) {
 			t.Logf("%d faults, %d entries: %d were only in leftovers, 0 lost", *moves, b.entries, b.aside)
 		})
 	}
+}
+
+// noneBehind fails while a server that is back has not caught up. Such a server takes no instance.
+func (b *books) noneBehind() error {
+	for _, m := range b.nodes {
+		c, err := m.cluster()
+		if err != nil {
+			return err
+		}
+		if i := slices.IndexFunc(c.Members, func(o api.Member) bool { return o.Behind != "" }); i >= 0 {
+			return fmt.Errorf("%s: %s", c.Members[i].Name, c.Members[i].Behind)
+		}
+	}
+	return nil
 }
 
 // TestRestoreFaults: a fault hits a backup, the restore of a tenant, or that of everything. The tenants then
