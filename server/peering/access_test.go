@@ -67,6 +67,8 @@ var endpoints = []struct {
 	{"POST /backups", "{}", false},
 	{"POST /backups/write", "{}", false},
 	{"POST /backups/restore", "{}", false},
+	{"POST /certificates/challenge", "{}", false},
+	{"POST /certificates/visited", "{}", false},
 	{"GET /provider", "", false},
 	{"GET /provider/a.zip", "", false},
 	{"GET /instances/app:one/exec", "", false},

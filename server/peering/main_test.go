@@ -113,7 +113,7 @@ type fake struct {
 
 func (f *fake) config() Config {
 	return Config{
-		Replicas: noReplicas{}, Commands: f, Runs: f, Meter: f, Rollouts: f, Backups: fakeBackups{}, Store: emptyStore{},
+		Replicas: noReplicas{}, Commands: f, Runs: f, Meter: f, Rollouts: f, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Store: emptyStore{},
 		Node: f, Runtime: f, Moves: noMoves{}, Storage: f, Lister: f, Logs: f, Founder: f, Provider: f, Logger: slog.New(slog.DiscardHandler),
 		Proxy: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.WriteString(w, r.Header.Get(proxy.HeaderInstance))
@@ -287,3 +287,10 @@ func (*fake) Activity(context.Context, string) []httpapi.Activity { return nil }
 func (*fake) Exec(context.Context, api.Ref, api.ExecRequest, api.ExecStreams) (int, error) {
 	return 0, nil
 }
+
+// fakeCertificates has no open challenge.
+type fakeCertificates struct{}
+
+func (fakeCertificates) Challenge(string) Challenge { return Challenge{} }
+
+func (fakeCertificates) Visited(string) {}
