@@ -170,6 +170,7 @@ type Config struct {
 	Jobs Jobs
 	// Activity asks all nodes about their instances with an id; "" is all.
 	Activity func(ctx context.Context, id string) []Activity
+	Seeing   Seeing
 	// Domain ends the programs' host names.
 	Domain string
 	// FromPerson reports whether a request over loopback comes from no instance.

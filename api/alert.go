@@ -1,0 +1,32 @@
+package api
+
+import "time"
+
+// AlertKind names a condition that people are told of.
+type AlertKind string
+
+// The kinds of alerts.
+const (
+	AlertInstanceFailed    AlertKind = "instance_failed"
+	AlertServerDown        AlertKind = "server_down"
+	AlertQuorumAtRisk      AlertKind = "quorum_at_risk"
+	AlertQuorumLost        AlertKind = "quorum_lost"
+	AlertDiskFull          AlertKind = "disk_full"
+	AlertQuotaFull         AlertKind = "quota_full"
+	AlertCertificateEnding AlertKind = "certificate_ending"
+	AlertErrorRate         AlertKind = "error_rate"
+	AlertRolloutFailed     AlertKind = "rollout_failed"
+	AlertReplicaOld        AlertKind = "replica_old"
+	AlertBackupOld         AlertKind = "backup_old"
+)
+
+// Alert is a condition that holds. GET /api/alerts lists them.
+type Alert struct {
+	Kind AlertKind `json:"kind"`
+	// Service, ID and Node say what it is about, as far as they apply. Node is a name.
+	Service string    `json:"service,omitempty"`
+	ID      string    `json:"id,omitempty"`
+	Node    string    `json:"node,omitempty"`
+	Summary string    `json:"summary"` // one sentence
+	Since   time.Time `json:"since,omitzero"`
+}

@@ -1,0 +1,25 @@
+package api
+
+import "time"
+
+// Records answers GET /api/history.
+type Records struct {
+	Records []Record `json:"records"` // the newest that match, oldest first
+	// Silent names the servers that have not answered. What only they know is missing.
+	Silent []string `json:"silent,omitempty"`
+}
+
+// Record is one thing that happened, and why. It holds no values of variables.
+type Record struct {
+	At time.Time `json:"at"`
+	// Kind is one word, such as "started", "crashed", "moved", "woken" or "changed".
+	Kind string `json:"kind"`
+	// Service, ID, Route and Node say what it is about, as far as they apply. Node is a name.
+	Service string `json:"service,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Route   string `json:"route,omitempty"`
+	Node    string `json:"node,omitempty"`
+	// Actor is who asked for it. It is empty for what the cluster did by itself.
+	Actor string `json:"actor,omitempty"`
+	Text  string `json:"text,omitempty"`
+}
