@@ -86,6 +86,7 @@ var allowed = map[string][]string{
 	"runtime/logs":           {"runtime/logs", "runtime/tiny", "api"},
 	"proxy":                  {"proxy", "api"},
 	"examples":               {},
+	"dashboard":              {},
 	"e2e":                    {"e2e/manual", "api"},
 	"bench":                  {"server", "consensus", "runtime", "proxy", "api"},
 }

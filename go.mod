@@ -2,6 +2,8 @@ module github.com/tenement-fleet/tenement
 
 go 1.26.0
 
+ignore ./dashboard/node_modules
+
 require (
 	filippo.io/age v1.3.2
 	github.com/PlakarKorp/go-cdc-chunkers v1.1.0

@@ -1,0 +1,131 @@
+// What is wrong, each with the one or two things that help.
+import * as actions from "./actions";
+import { bytes, count, size } from "./format";
+import { groupOf, nameOf, reasonOf, standing } from "./instance";
+import { live } from "./live.svelte";
+import { links } from "./place.svelte";
+import type { Alert, Instance, InstanceUsage, Problem, Time } from "./types";
+
+export interface Finding {
+  title: string;
+  reason: string;
+  tone: "bad" | "warn";
+  since?: Time;
+  actions: actions.Action[];
+  link?: { label: string; href: string };
+}
+
+/** More findings of one kind in a service than this become one. */
+const mostOfAKind = 3;
+
+/** Returns what is wrong, the gravest first. A cause comes before its effects. */
+export function findings(): Finding[] {
+  const instances = [...live.instances.values()];
+  const all = [
+    ...(live.status.health?.problems ?? []).flatMap(ofProblem),
+    ...(live.status.alerts ?? []).flatMap(ofAlert),
+    ...full(instances),
+    ...failed(instances),
+    ...unknown(instances),
+  ];
+  return [...all.filter((f) => f.tone === "bad"), ...all.filter((f) => f.tone === "warn")];
+}
+
+function ofProblem(p: Problem): Finding[] {
+  if (!p.about) return [];
+  const [kind, name = ""] = p.about.split(" ");
+  const base: Finding = { title: `${p.about}: ${p.state}`, reason: p.reason ?? "", tone: "bad", since: p.since, actions: [] };
+  const member = live.members.find((m) => m.name === name);
+  if (kind === "node" && member) {
+    const gone = p.state === "down" || p.state === "left";
+    const title = gone ? `Server ${name} ${p.state === "down" ? "is down" : "was stopped"}` : `Server ${name}: ${p.state}`;
+    const reason = gone ? `${base.reason}. Start it again, or remove it if it is gone for good` : base.reason;
+    return [{ ...base, title, reason, actions: gone ? [actions.removeServer(member)] : [], link: { label: "Servers", href: links.servers } }];
+  }
+  if (kind === "service" && p.state === "halted") {
+    const steps = [actions.steer(name, "abort"), actions.steer(name, "resume")];
+    return [{ ...base, title: `The rollout of ${name} has halted`, actions: steps, link: { label: "Rollout", href: links.rollouts(name) } }];
+  }
+  if (p.state === "leaderless") return [{ ...base, title: "The cluster has no leader" }];
+  if (p.state === "at risk") return [{ ...base, title: "The quorum is at risk", tone: "warn" }];
+  return [kind === "service" ? { ...base, link: { label: "Instances", href: links.instances({ service: name }) } } : base];
+}
+
+/** The alerts that are shown as such. The problems and the figures tell of the other kinds sooner. */
+function ofAlert(a: Alert): Finding[] {
+  const base: Finding = { title: "", reason: a.summary, tone: "warn", since: a.since, actions: [] };
+  const versions = { label: "Compare versions", href: links.rollouts(a.service) };
+  switch (a.kind) {
+    case "error_rate":
+      return [{ ...base, title: `${a.service} answers with errors`, tone: "bad", link: versions }];
+    case "rollout_failed":
+      return live.services.get(a.service ?? "")?.rollout?.state === "halted" ? [] : [{ ...base, title: `A rollout of ${a.service} went back`, link: versions }];
+    case "disk_full": {
+      const member = live.members.find((m) => m.name === a.node && m.eligibility !== "draining" && live.members.length > 1);
+      const link = { label: "Who uses most?", href: links.instances({ node: a.node, sort: "disk" }) };
+      return [{ ...base, title: `The disk of ${a.node} is nearly full`, tone: "bad", link, actions: member ? [actions.setEligibility(member, "draining")] : [] }];
+    }
+    case "certificate_ending":
+      return [{ ...base, title: "A certificate ends soon", link: { label: "Servers", href: links.servers } }];
+    case "replica_old":
+      return [{ ...base, title: `Replicas of ${a.service} are too old`, link: { label: "Instances", href: links.instances({ service: a.service }) } }];
+    case "backup_old":
+      return [{ ...base, title: "The newest backup is too old" }];
+    default:
+      return [];
+  }
+}
+
+/** Makes a finding of each instance, or one of all those of a service if they are many. */
+function byService(instances: Instance[], one: (i: Instance) => Finding, many: (service: string, n: number) => Partial<Finding>): Finding[] {
+  return [...Map.groupBy(instances, (i) => i.service)].flatMap(([service, all]) => {
+    const first = one(all[0]!);
+    return all.length <= mostOfAKind ? all.map(one) : [{ ...first, reason: `${first.title}: ${first.reason}`, actions: [], ...many(service, all.length) }];
+  });
+}
+
+const usageOf = (i: Instance): Partial<InstanceUsage> => live.usages.get(nameOf(i)) ?? {};
+const share = (i: Instance) => bytes(usageOf(i).disk) / (bytes(usageOf(i).quota) || Infinity);
+
+/** Returns what helps an instance whose disk is nearly full. */
+export function moreRoom(i: Instance): actions.Action[] {
+  return share(i) >= 0.8 ? [actions.raiseQuota(i, Math.max(bytes(usageOf(i).disk), bytes(usageOf(i).quota)))] : [];
+}
+
+function full(instances: Instance[]): Finding[] {
+  return byService(
+    instances.filter((i) => share(i) >= 0.8).sort((a, b) => share(b) - share(a)),
+    (i) => ({
+      title: `The disk of ${nameOf(i)} is ${share(i) >= 1 ? "full" : "nearly full"}`,
+      reason: `It uses ${size(bytes(usageOf(i).disk))} of its quota of ${size(bytes(usageOf(i).quota))}`,
+      tone: share(i) >= 1 ? "bad" : "warn",
+      actions: moreRoom(i),
+      link: { label: "Details", href: links.instance(i) },
+    }),
+    (service, n) => ({ title: `${n} instances of ${service} are near their quota`, link: { label: "List them", href: links.instances({ service, sort: "full" }) } }),
+  );
+}
+
+const troubles: Record<string, string> = { failed: "has failed", backoff: "has crashed", unhealthy: "is unhealthy", waiting: "has no server" };
+
+function failed(instances: Instance[]): Finding[] {
+  return byService(
+    instances.filter((i) => groupOf(i) === "failed"),
+    (i) => ({
+      title: `${nameOf(i)} ${troubles[standing(i)]}`,
+      reason: reasonOf(i),
+      tone: "bad",
+      since: standing(i) === "waiting" ? undefined : i.observed?.since,
+      actions: standing(i) === "waiting" ? [] : [actions.restart(i)],
+      link: { label: "Why?", href: links.instance(i) },
+    }),
+    (service, n) => ({ title: `${n} instances of ${service} have failed`, link: { label: "List them", href: links.instances({ service, state: "failed" }) } }),
+  );
+}
+
+function unknown(instances: Instance[]): Finding[] {
+  const all = instances.filter((i) => groupOf(i) === "unknown");
+  if (!all[0]) return [];
+  const title = `${count(all.length, "instance")} can't be reached`;
+  return [{ title, reason: `${nameOf(all[0])}: ${reasonOf(all[0])}`, tone: "bad", actions: [], link: { label: "List them", href: links.instances({ state: "unknown" }) } }];
+}
