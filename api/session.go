@@ -30,3 +30,18 @@ type Status struct {
 	Health  *ClusterHealth `json:"health,omitempty"`
 	Alerts  []Alert        `json:"alerts,omitempty"`
 }
+
+// SessionCookie begins the name of a session's cookie. The rest of the name tells clusters apart.
+const SessionCookie = "__Host-ten-session-"
+
+// DashboardPath is where every server has the dashboard.
+const DashboardPath = "/api/dashboard/"
+
+// SessionTicket answers POST /api/session/ticket. It signs one browser in as the caller.
+type SessionTicket struct {
+	Ticket    string    `json:"ticket"`
+	ExpiresAt time.Time `json:"expires_at"`
+	// Origin is the scheme, host and port at which a browser on the server's machine reaches it. Only
+	// callers on the local socket are told.
+	Origin string `json:"origin,omitempty"`
+}

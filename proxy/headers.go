@@ -50,6 +50,9 @@ func passes(key string) bool {
 func eachForwarded(h http.Header, yield func(key string, values []string)) {
 	nominated := nominatedBy(h["Connection"])
 	for key, values := range h {
+		if key == "Cookie" {
+			values = withoutSessions(values)
+		}
 		if passes(key) && (nominated == nil || !slices.Contains(nominated, key)) {
 			yield(key, values)
 		}

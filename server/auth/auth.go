@@ -1,4 +1,4 @@
-// Package auth decides who is asking and what they may do: bearer tokens, the local
+// Package auth decides who is asking and what they may do: bearer tokens, sessions, the local
 // admin socket, the limit on failed attempts, and the one policy function [Allow].
 //
 // The package knows only the SHA-256 of a token. It looks a token up by its public id and
@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync"
 	"time"
@@ -28,6 +29,8 @@ type Principal struct {
 	UID   int
 	// Remote is the address the request came from.
 	Remote string
+
+	session *session // nil unless it came with a cookie
 }
 
 type principalKey struct{}
@@ -65,12 +68,26 @@ type Config struct {
 	// Remote returns the address that a request came from. It must not trust a header that the
 	// client controls.
 	Remote func(*http.Request) string
+
+	// Keys returns the keys of cookies and tickets. The first signs. Without Keys there are no sessions;
+	// with it the following functions are required.
+	Keys func() [][32]byte
+	// Cluster returns the cluster's id.
+	Cluster func() string
+	// Member reports whether a node belongs to the cluster.
+	Member func(node string) bool
+	// SpendAt calls [Authenticator.Spend] on another node.
+	SpendAt func(ctx context.Context, node, ticket string) (bool, error)
+	Node    string // this node's id
+	// TrustedProxies may say that a request came over HTTPS.
+	TrustedProxies []netip.Prefix
 }
 
 // Authenticator tells who sent a request.
 type Authenticator struct {
 	cfg     Config
 	limiter *limiter
+	tickets tickets
 
 	mu       sync.Mutex
 	lastUsed map[string]time.Time // by token id; only tokens that exist get in
@@ -80,6 +97,9 @@ type Authenticator struct {
 func New(cfg Config) (*Authenticator, error) {
 	if cfg.Token == nil || cfg.Now == nil || cfg.Remote == nil {
 		return nil, errors.New("new authenticator: Token, Now and Remote are required")
+	}
+	if cfg.Keys != nil && (cfg.Cluster == nil || cfg.Member == nil || cfg.SpendAt == nil) {
+		return nil, errors.New("new authenticator: Keys needs Cluster, Member and SpendAt")
 	}
 	return &Authenticator{cfg: cfg, limiter: newLimiter(), lastUsed: map[string]time.Time{}}, nil
 }
@@ -95,24 +115,45 @@ func (a *Authenticator) Authenticate(r *http.Request) (Principal, error) {
 		return p, nil
 	}
 	header := r.Header.Values("Authorization")
+	now := a.cfg.Now()
+	// A token goes before a cookie. A password does not: browsers repeat those of guards unasked.
+	if scheme, _, _ := strings.Cut(r.Header.Get("Authorization"), " "); !strings.EqualFold(scheme, "Bearer") {
+		if signedIn, ok := a.fromCookie(r); ok {
+			signedIn.Remote = p.Remote
+			a.used(signedIn.TokenID, now)
+			return signedIn, nil
+		}
+	}
 	if len(header) == 0 {
 		return p, nil
 	}
-	now := a.cfg.Now()
 	t, err := a.verify(header, now)
 	if err != nil {
-		if wait := a.limiter.fail(p.Remote, now); wait > 0 {
-			locked := api.Errorf(api.CodeTooManyRequests, "too many failed attempts from this address: try again in %s", api.Duration(wait))
-			locked.RetryAfter = api.Duration(wait)
-			return p, locked
-		}
-		return p, err
+		return p, a.failed(p.Remote, now, err)
 	}
 	p.Role, p.Tenant, p.TokenID = t.Role, t.Tenant, t.ID
-	a.mu.Lock()
-	a.lastUsed[t.ID] = now
-	a.mu.Unlock()
+	a.used(t.ID, now)
 	return p, nil
+}
+
+// failed counts a failed attempt. It returns err, or the error of an address that has had too many.
+func (a *Authenticator) failed(remote string, now time.Time, err error) error {
+	wait := a.limiter.fail(remote, now)
+	if wait <= 0 {
+		return err
+	}
+	locked := api.Errorf(api.CodeTooManyRequests, "too many failed attempts from this address: try again in %s", api.Duration(wait))
+	locked.RetryAfter = api.Duration(wait)
+	return locked
+}
+
+func (a *Authenticator) used(token string, now time.Time) {
+	if token == "" {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.lastUsed[token] = now
 }
 
 func (a *Authenticator) verify(header []string, now time.Time) (*api.Token, error) {
@@ -141,14 +182,19 @@ func (a *Authenticator) verify(header []string, now time.Time) (*api.Token, erro
 	return t, nil
 }
 
-// Valid reports whether the principal's token still exists and has not expired. It is for
-// requests that are answered long after they were authenticated.
+// Valid reports whether the principal's token still exists with the same rights, and neither it nor the
+// session has expired. It is for requests that are answered long after they were authenticated.
 func (a *Authenticator) Valid(p Principal) bool {
+	if p.session != nil {
+		if _, ok := a.resume(p.session.value, p.session.purpose); !ok {
+			return false
+		}
+	}
 	if p.TokenID == "" {
 		return true
 	}
 	t, ok := a.cfg.Token(p.TokenID)
-	return ok && !expired(t, a.cfg.Now())
+	return ok && !expired(t, a.cfg.Now()) && t.Role == p.Role && t.Tenant == p.Tenant
 }
 
 func expired(t *api.Token, now time.Time) bool {

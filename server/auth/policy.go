@@ -38,7 +38,7 @@ func Allow(p Principal, access Access, object string) error {
 	case p.Role != api.RoleTenant:
 		return api.Errorf(api.CodeUnauthenticated, `no token: send "Authorization: Bearer TOKEN"; ten token-gen makes one`)
 	case access != AccessTenant:
-		return api.Errorf(api.CodeForbidden, "a tenant token may read its own instances, their health and logs only")
+		return api.Errorf(api.CodeForbidden, "a tenant token may read only what is about its own instances")
 	case object != "" && !p.Sees(object):
 		return api.Errorf(api.CodeNotFound, "no such instance")
 	default:

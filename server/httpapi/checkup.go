@@ -55,7 +55,12 @@ func (k *healthCache) get(s *Server) api.ClusterHealth {
 	if !k.at.IsZero() && now.Sub(k.at) < checkAgain {
 		return k.last
 	}
-	status := s.cfg.Members.Status(s.closing)
+	k.last, k.at = s.checkUp(s.cfg.Members.Status(s.closing), now), now
+	return k.last
+}
+
+// checkUp finds what is not well.
+func (s *Server) checkUp(status api.ClusterStatus, now time.Time) api.ClusterHealth {
 	h := api.ClusterHealth{Problems: status.Problems(now)}
 	for svc := range s.cfg.Cluster.View().Services() {
 		if p := svc.Problem(); p != nil && len(h.Problems) < mostProblems {
@@ -78,6 +83,5 @@ func (k *healthCache) get(s *Server) api.ClusterHealth {
 		}
 	}
 	h.Well = h.Unwell == 0
-	k.last, k.at = h, now
 	return h
 }

@@ -81,7 +81,7 @@ func newFixture(t testing.TB, change ...func(*Config)) *fixture {
 		Jobs: fakeJobs{}, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
 		Now: func() time.Time { return f.now }, Rand: strings.NewReader(strings.Repeat("x", 1<<16)),
 		Serves: func(host string) bool { return host != "elsewhere.test" }, Provider: fakeProvider{}, CA: func() []byte { return []byte("a certificate") },
-		Routed: func(_ context.Context, index uint64) { f.routed = index },
+		Routed: func(_ context.Context, index uint64) { f.routed = index }, Sessions: fakeSessions(),
 	}
 	for _, c := range change {
 		c(&cfg)

@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"html"
 	"net"
-	"net/http"
 	"strings"
 
 	"github.com/tenement-fleet/tenement/internal/localhost"
+	"github.com/tenement-fleet/tenement/server/dashboard"
 )
 
 //go:embed landing.html
@@ -17,15 +17,16 @@ var landing string
 // maxListed is how many instances of a service the start page lists.
 const maxListed = 50
 
-// serveLanding sends the start page. It lists the programs only for a person at this machine, and only
-// while the domain is localhost: a public server may stand behind a proxy that leaves no trace.
+// serveLanding sends the dashboard with the start page in it. That lists the programs only for a person at
+// this machine, and only while the domain is localhost: a public server may stand behind a proxy that
+// leaves no trace.
 func (s *Server) serveLanding(c *call) error {
 	programs := ""
 	if localhost.Name(s.cfg.Domain) && localhost.Request(c.r) && s.cfg.FromPerson != nil && s.cfg.FromPerson(c.r) {
 		programs = s.listPrograms(c)
 	}
-	c.w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'")
-	return send(c.w, "text/html; charset=utf-8", http.StatusOK, []byte(strings.Replace(landing, "<!-- programs -->\n", programs, 1)))
+	dashboard.ServePage(c.w, strings.Replace(landing, "<!-- programs -->\n", programs, 1))
+	return nil
 }
 
 // listPrograms returns the services and their instances as HTML. Their names need no escaping.

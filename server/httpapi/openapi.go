@@ -77,6 +77,7 @@ func pathParams(path string) []any {
 		"digest":   {"type": "string", "description": api.WantDigest},
 		"module":   {"type": "string", "description": "the name of a Terraform module, such as fleet"},
 		"release":  {"type": "string", "description": "a version of the module"},
+		"asset":    {"type": "string", "description": "the name of a file that the dashboard's page tells"},
 		"document": {"type": "string", "description": "VERSION.json"},
 	}
 	var out []any

@@ -19,6 +19,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/auth"
+	"github.com/tenement-fleet/tenement/server/dashboard"
 )
 
 // View is the cluster's state at one index. It doesn't change, and what it returns is
@@ -175,6 +176,7 @@ type Config struct {
 	Domain string
 	// FromPerson reports whether a request over loopback comes from no instance.
 	FromPerson func(*http.Request) bool
+	Sessions   Sessions
 
 	Logger *slog.Logger
 	Now    func() time.Time
@@ -215,6 +217,9 @@ type Server struct {
 
 	unplaced unplaced
 	health   healthCache
+	assets   dashboard.Assets
+	live     *live
+	measures seats // of storage, for tenants
 
 	streams seats           // event and log streams and blocking queries
 	queries seats           // of logs, until their answers are taken
@@ -231,13 +236,11 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{cfg: cfg, started: cfg.Now(), rows: table(cfg.MetricsPublic), refused: rate.NewLimiter(refusedRate, refusedBurst)}
 	s.streams = seats{what: "open streams and blocking queries", most: cfg.MaxStreams, tenant: max(cfg.MaxStreams/8, 1), admin: cfg.MaxStreams}
 	s.queries = seats{what: "queries of logs", most: queriesAtOnce, tenant: queriesAtOnce / 4, admin: queriesAtOnce / 2}
+	s.measures = seats{what: "measurements of storage", most: measuresAtOnce, tenant: measuresAtOnce / 4}
+	s.live = newLive(s)
 	s.closing, s.close = context.WithCancel(context.Background())
 	var err error
-	if s.auth, err = auth.New(auth.Config{
-		Token:  func(id string) (*api.Token, bool) { return cfg.Cluster.View().Token(id) },
-		Now:    cfg.Now,
-		Remote: cfg.caller(),
-	}); err != nil {
+	if s.auth, err = auth.New(cfg.authConfig()); err != nil {
 		return nil, err
 	}
 	if s.openapi, err = openAPI(s.rows); err != nil {

@@ -24,6 +24,7 @@ type sse struct {
 	heartbeat *time.Ticker
 	revoked   *time.Ticker
 	release   func()
+	poked     <-chan struct{} // ends a wait in next, without a value; nil for none
 }
 
 // openSSE begins the answer. The caller closes it.
@@ -91,6 +92,8 @@ func next[T any](e *sse, ch <-chan T) (v T, ok bool, err error) {
 		select {
 		case v, ok = <-ch:
 			return v, ok, nil
+		case <-e.poked:
+			return v, true, nil
 		case <-e.heartbeat.C:
 			if err := e.write([]byte(": heartbeat\n\n")); err != nil {
 				return v, false, err
@@ -129,6 +132,8 @@ func (s *Server) streamEvents(c *call) error {
 		return err
 	}
 	defer e.close()
+	extras := s.watchExtras(e)
+	defer extras.close()
 	for {
 		events, changed, ok := s.cfg.Cluster.Events(after)
 		if !ok {
@@ -138,11 +143,17 @@ func (s *Server) streamEvents(c *call) error {
 				return nil // a stream ends, and its status was sent long ago
 			}
 		}
+		if len(events) > 0 {
+			after = events[len(events)-1].Index
+		}
+		events = eventsFor(c, events)
 		for i := range events {
 			if err := e.sendEvent(&events[i], i+1 == len(events) || events[i+1].Index > events[i].Index); err != nil {
 				return nil // a stream ends, and its status was sent long ago
 			}
-			after = events[i].Index
+		}
+		if err := extras.send(e); err != nil {
+			return nil // likewise
 		}
 		if _, _, err := next(e, changed); err != nil {
 			return nil // a stream ends, and its status was sent long ago
@@ -170,7 +181,10 @@ func (e *sse) sendEvent(ev *api.Event, last bool) error {
 		shown.Token = ev.Token.Redacted()
 	}
 	if ev.Instance != nil {
-		shown.Instance = ev.Instance.Redacted()
+		if e.c.args.has("with") {
+			shown.Instance = e.s.current(ev.Instance)
+		}
+		shown.Instance = e.c.shown(shown.Instance.Redacted())
 	}
 	if ev.Service != nil {
 		shown.Service = ev.Service.Redacted()

@@ -11,6 +11,9 @@ func (s *Server) getStorage(c *call) (*api.Storage, error) {
 	if _, err := instanceIn(c.view, c.ref); err != nil {
 		return nil, err
 	}
+	if c.principal.Role != api.RoleAdmin {
+		return s.getOwnStorage(c)
+	}
 	svc, err := serviceIn(c.view, c.ref.Service)
 	if err != nil {
 		return nil, err
@@ -34,6 +37,9 @@ func compareQuota(view View, u *api.Storage, svc *api.Service) {
 }
 
 func (s *Server) listStorage(c *call) (list[api.Storage], error) {
+	if c.principal.Role != api.RoleAdmin {
+		return s.listOwnStorage(c)
+	}
 	all, err := s.cfg.Storage.Usages(c.ctx)
 	if err != nil {
 		return nil, err

@@ -30,7 +30,7 @@ const admin, tenant, public = auth.AccessAdmin, auth.AccessTenant, auth.AccessPu
 
 // table is every endpoint of the API.
 func table(metricsPublic bool) []endpoint {
-	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), certificateTable(), clusterTable(), providerTable())
+	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), certificateTable(), clusterTable(), providerTable(), dashboardTable())
 }
 
 // serverTable is what is about the node that answers.
@@ -40,9 +40,9 @@ func serverTable(metricsPublic bool) []endpoint {
 		metrics = public
 	}
 	ask := []param{{name: "domain", kind: kindText, about: "the host"}}
-	events := []param{{name: "index", kind: kindUint, about: "events after this index; 0, the default, is from now on"}, lastEvent()}
+	events := []param{{name: "index", kind: kindUint, about: "events after this index; 0, the default, is from now on"}, withParam(), lastEvent()}
 	return []endpoint{
-		{"GET", "/", public, "getLanding", "A page for people: where they are and what to do", nil, raw("text/html", (*Server).serveLanding)},
+		{"GET", "/", public, "getLanding", "The dashboard; without scripts, where people are and what to do", nil, raw("text/html", (*Server).serveLanding)},
 		{"GET", "/health", public, "getServerHealth", "200 once the node serves", nil, read((*Server).serverHealth)},
 		{"GET", "/health/cluster", public, "getClusterHealth", "200 while all is well in the cluster, else 503; admins are told what is not", nil, answering[api.ClusterHealth](raw(mediaJSON, (*Server).serveClusterHealth))},
 		{"GET", "/metrics", metrics, "getMetrics", "Prometheus metrics", nil, raw("text/plain", (*Server).serveMetrics)},
@@ -55,7 +55,7 @@ func serverTable(metricsPublic bool) []endpoint {
 
 		{"GET", "/api/logs", tenant, "listLogs", "The newest log entries, oldest first", logParams(), read((*Server).listLogs)},
 		{"GET", "/api/logs/stream", tenant, "streamLogs", "Log entries as they come (SSE)", append(logParams(), lastEvent()), stream[api.LogEntry]((*Server).streamLogs)},
-		{"GET", "/api/events", admin, "streamEvents", "Changes of the state as they come (SSE)", events, stream[api.Event]((*Server).streamEvents)},
+		{"GET", "/api/events", tenant, "streamEvents", "Changes of the state as they come (SSE)", events, stream[api.Event]((*Server).streamEvents)},
 
 		{"GET", "/api/tokens", admin, "listTokens", "All tokens, without their secrets", blockParams(), read((*Server).listTokens)},
 		{"POST", "/api/tokens", admin, "createToken", "Make a token; the answer tells its secret, once", nil, created(write((*Server).createToken))},
@@ -105,7 +105,7 @@ func objectTable() []endpoint {
 		{"PUT", "/api/instances/{instance}/weight", admin, "setWeight", "Set the share of weighted traffic", ifMatch, write((*Server).setWeight)},
 		{"PATCH", "/api/instances/{instance}/settings", admin, "changeSettings", "Change some of an instance's own variables and limits, without waiting for its restart", ifMatch, write((*Server).changeSettings)},
 		{"GET", "/api/instances/{instance}/health", tenant, "getHealth", "What the last health checks found", block, read((*Server).getHealth)},
-		{"GET", "/api/instances/{instance}/storage", admin, "getStorage", "Bytes in the data directory, and the quota", nil, read((*Server).getStorage)},
+		{"GET", "/api/instances/{instance}/storage", tenant, "getStorage", "Bytes in the data directory, and the quota", nil, read((*Server).getStorage)},
 
 		{"POST", "/api/instances/spawn", admin, "spawn", "Start an instance; answers once it accepts connections", nil, write((*Server).spawn)},
 		{"POST", "/api/deploy", admin, "deploy", "Start a version; answers once it is healthy and has its weight", nil, write((*Server).deploy)},
@@ -128,7 +128,7 @@ func objectTable() []endpoint {
 func storageTable() []endpoint {
 	const snapshots = "/api/instances/{instance}/snapshots"
 	return []endpoint{
-		{"GET", "/api/storage", admin, "listStorage", "What every instance has in its data directory, by name", nil, read((*Server).listStorage)},
+		{"GET", "/api/storage", tenant, "listStorage", "What every instance has in its data directory, by name", nil, read((*Server).listStorage)},
 		{"GET", "/api/storage/replicas", admin, "listReplicas", "Which servers keep a replica of which instance", nil, read((*Server).listReplicas)},
 		{"GET", "/api/storage/leftovers", admin, "listLeftovers", "What belongs to no instance on the nodes' disks", nil, read((*Server).listLeftovers)},
 		{"POST", "/api/storage/gc", admin, "removeLeftovers", "Remove leftovers; answers with what was removed", nil, write((*Server).removeLeftovers)},

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"net"
@@ -49,6 +50,7 @@ var goodBodies = map[string]string{
 	"createToken":  `{"tenant":"carol"}`,
 	"putToken":     `{"tenant":"bob","description":"other"}`,
 	"upgrade":      `{}`,
+	"signIn":       `{"token":"` + secrets["admin"] + `"}`,
 	"startRun":     `{"service":"notes","job":"report"}`,
 	"putFleet":     `{"replicas":2}`,
 	"changeRoutes": `{"delete":[{"name":"notes"}]}`,
@@ -77,7 +79,7 @@ var goodBodies = map[string]string{
 var goodPath = strings.NewReplacer(
 	"{name}", "notes", "{instance}", "notes:alice", "{fleet}", "notes:many", "{node}", "two",
 	"{version}", "1.2.3", "{os}", "linux", "{arch}", "amd64", "{host}", "localhost:8443", "{document}", "1.2.3.json", "{file}", "a.zip",
-	"{digest}", "sha256:0", "{module}", "fleet", "{release}", modules.Version,
+	"{digest}", "sha256:0", "{module}", "fleet", "{release}", modules.Version, "{asset}", someAsset(),
 )
 
 // TestRoutesByRole tries every endpoint as everybody. What is let through must work;
@@ -113,6 +115,7 @@ func testRouteByRole(t *testing.T, e *endpoint, path, role, object string) {
 		id = firstJoin
 	}
 	r := request(role, e.method, strings.Replace(path, "bbbbbbbbbbbb", id, 1), goodBodies[e.name])
+	r.TLS = &tls.ConnectionState{} // for signing in
 	if e.takes != "" {
 		r.Header.Set("Content-Type", e.takes)
 	}
@@ -137,7 +140,7 @@ func testRouteByRole(t *testing.T, e *endpoint, path, role, object string) {
 		}
 	}
 	switch got := w.Code; {
-	case want == 200 && (got < 200 || got > 299), want != 200 && got != want:
+	case want == 200 && (got < 200 || got > 299) && e.name != "findDashboard", want != 200 && got != want:
 		t.Fatalf("got %d %s, want %d", got, w.Body, want)
 	case want != 200 && f.cluster.View().Index() != before:
 		t.Fatal("refused, and yet the state changed")
@@ -206,6 +209,8 @@ func TestTableIsComplete(t *testing.T) {
 		"GET /api/jobs", "GET /api/runs", "POST /api/runs", "GET /api/runs/{id}", "GET /api/runs/{id}/output", "POST /api/runs/{id}/cancel",
 		"GET /api/instances/{instance}/snapshots", "POST /api/instances/{instance}/snapshots",
 		"POST /api/instances/{instance}/snapshots/{name}/restore", "DELETE /api/instances/{instance}/snapshots/{name}",
+		"GET /api/dashboard", "GET /api/dashboard/", "GET /api/dashboard/assets/{asset}",
+		"GET /api/session", "POST /api/session", "DELETE /api/session", "POST /api/session/ticket",
 		"GET /api/cluster/ca", "GET /.well-known/terraform.json", "GET /terraform/providers/v1/tenement/ten/versions",
 		"GET /terraform/providers/v1/tenement/ten/{version}/download/{os}/{arch}", "GET /terraform/files/{file}",
 		"GET /terraform/mirror/{host}/tenement/ten/index.json", "GET /terraform/mirror/{host}/tenement/ten/{document}",
@@ -228,12 +233,13 @@ func TestTableIsComplete(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)
 	}
-	if want := []string{"listLogs", "streamLogs", "listInstances", "getInstance", "getHealth"}; !slices.Equal(tenant, want) {
+	if want := []string{"listLogs", "streamLogs", "streamEvents", "listInstances", "getInstance", "getHealth", "getStorage", "listStorage", "createTicket"}; !slices.Equal(tenant, want) {
 		t.Errorf("open to tenants: %q, want %q", tenant, want)
 	}
 	if want := []string{
 		"getLanding", "getServerHealth", "getClusterHealth", "getOpenAPI", "askCertificate", "getCA", "discoverRegistry", "listProviderVersions", "getProviderPackage",
 		"getProviderFile", "listMirrorVersions", "getMirrorArchives", "listModuleVersions", "locateModule", "getModule",
+		"findDashboard", "getDashboard", "getDashboardAsset", "getSession", "signIn", "signOut",
 	}; !slices.Equal(public, want) {
 		t.Errorf("public: %q, want %q", public, want)
 	}

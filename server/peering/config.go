@@ -25,6 +25,7 @@ type Config struct {
 	Rollouts Rollouts
 	Founder  Founder
 	Provider Provider
+	Tickets  Tickets
 	Commands Commands
 	Runs     Runs
 	Meter    Meter

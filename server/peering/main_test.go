@@ -118,6 +118,7 @@ func (f *fake) config() Config {
 		Proxy: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.WriteString(w, r.Header.Get(proxy.HeaderInstance))
 		}),
+		Tickets: f,
 	}
 }
 

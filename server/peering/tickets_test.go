@@ -1,0 +1,3 @@
+package peering
+
+func (*fake) SpendTicket(string) bool { return false }
