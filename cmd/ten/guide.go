@@ -52,6 +52,7 @@ func (a *app) guide(cfg *config.Config, program string) {
 		{"data", cfg.DataDir},
 		{"API", urlOf(cfg, "", "/api/openapi.json")},
 		{"look", "in another terminal: " + ten + " ps"},
+		{"watch", "the dashboard, in a browser: " + ten + " open"},
 		{"logs", "what the programs print: " + ten + " logs -f"},
 		{"https", https},
 		{"token", "for the API: " + ten + " token-gen"},

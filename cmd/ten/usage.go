@@ -99,6 +99,7 @@ var otherWords = map[string][]string{
 	"ps":      {"instances", "top"},
 	"health":  {"check"},
 	"serve":   {"up", "daemon"},
+	"open":    {"dashboard", "ui", "web"},
 	"spawn":   {"create", "wake"},
 	"stop":    {"kill", "down", "sleep"},
 	"rm":      {"remove", "delete", "destroy", "purge"},
