@@ -32,7 +32,7 @@ func (a *app) tokenGenCommand() *cobra.Command {
 		Long: `Makes a token and prints it once, alone on a line indented by two spaces. An
 admin token may do everything. It is also saved as api_token in the data
 directory, where the other commands find it. A --tenant token may read only the
-instances of that id, their health and their logs.
+instances of that id, and what is about them, such as logs and storage.
 
 The command works while the server on this machine runs, and before its first
 start. A server that --server or TENEMENT_SERVER names makes the token itself,
