@@ -68,6 +68,7 @@ type PlanRequest struct {
 	Fleet     *Fleet      `json:"fleet,omitempty"`
 	Instances []*Instance `json:"instances,omitempty"`
 	Drain     []string    `json:"drain,omitempty"` // as if these nodes were drained
+	Lose      []string    `json:"lose,omitempty"`  // as if these nodes were down past their deadline
 }
 
 // PlanResult answers POST /api/plan.

@@ -25,6 +25,7 @@ var types = []any{
 	new(api.TokenRequest), new(api.TokenPut), new(api.CreatedToken), new(api.Health), new(api.ClusterHealth), new(api.Storage), new(api.StorageBackup),
 	new(api.Leftover), new(api.DataAdoption), new(api.Move), new(api.StorageGC), new(api.DataSnapshot), new(api.DataSnapshotRequest),
 	new(api.Replica), new(api.Failover),
+	new(api.Usage), new(api.Traffic), new(api.NodeUsage), new(api.InstanceUsage), new(api.RevisionUsage), new(api.Series), new(api.Point), new(api.SeriesQuery),
 	new(api.DataDifference), new(api.DataFile),
 	new(api.UpgradeRequest), new(api.UpgradeResult), new(api.Telemetry), new(api.TLSStatus),
 	new(api.TLSCertificate), new(api.TLSOrder), new(api.ACME), new(api.ACMESecrets), new(api.RenewRequest), new(api.ServerHealth),

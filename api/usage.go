@@ -87,3 +87,11 @@ type Point struct {
 	CPU     float64 `json:"cpu,omitempty"`
 	Memory  Size    `json:"memory,omitempty"`
 }
+
+// SeriesQuery chooses a [Series]. Each field narrows it. Without Service and ID, CPU and Memory are
+// those of whole servers.
+type SeriesQuery struct {
+	Service string `json:"service,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Node    string `json:"node,omitempty"` // its id or name
+}

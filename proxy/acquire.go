@@ -30,7 +30,7 @@ func (c *call) acquire() (*route.Target, *route.Backend, error) {
 				return nil, nil, err
 			}
 		}
-		if c.peer && !target.Here() {
+		if c.chosen = target; c.peer && !target.Here() {
 			return nil, nil, errMovedOn
 		}
 		if backend, ok := target.Claim(); ok {

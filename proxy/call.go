@@ -39,6 +39,7 @@ type call struct {
 
 	target *route.Target // the one instance that the host names; nil for weighted traffic
 
+	chosen  *route.Target // last
 	claimed *route.Target // of the present attempt
 	backend *route.Backend
 
@@ -252,6 +253,7 @@ func (c *call) finish(err error) {
 		panic(http.ErrAbortHandler)
 	}
 	c.metrics.count(f.status)
+	c.countStandIn(f.status)
 	if errors.Is(err, errMovedOn) {
 		c.w.Header().Set(headerMoved, "1")
 	}

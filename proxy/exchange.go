@@ -171,8 +171,7 @@ func (c *call) answered(status int) {
 	took := c.p.now().Sub(c.began)
 	c.metrics.observe(took, c.woken)
 	if !c.passOn {
-		c.claimed.CountServed(took)
-		c.backend.Count(status >= http.StatusInternalServerError)
+		c.claimed.CountAnswer(c.backend, status, took)
 	}
 }
 

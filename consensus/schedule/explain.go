@@ -23,13 +23,14 @@ type explanation struct {
 // that it can't place, or that it leaves for now although something is wrong there, and of those
 // that the request is about. It plans as if the objects of the request had been put. If the
 // request drains a node, it plans all moves off all draining nodes, otherwise only the next ones.
+// A node that the request loses is down, and its deadline and lease have ended.
 // It fails with a [api.FieldErrors], or an [api.Error] for a service or node that does not exist.
 func Explain(v View, now time.Time, leases Leases, r api.PlanRequest) (api.PlanResult, error) {
 	o, err := supposing(v, r)
 	if err != nil {
 		return api.PlanResult{}, err
 	}
-	p := newPlanner(o, now, leases)
+	p := newPlanner(o, now, lostLeases{leases, o.lost})
 	p.wholeDrain = len(r.Drain) > 0
 	p.why = &explanation{decisions: []api.Decision{}, asked: o.asked}
 	p.run()

@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"iter"
+	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 )
@@ -15,10 +16,11 @@ type supposed struct {
 	// instances are all instances of the services whose instances have changed, by service and id.
 	instances map[string]map[string]*api.Instance
 	draining  map[string]bool // ids of nodes
+	lost      map[string]bool // likewise
 	asked     map[api.Ref]bool
 }
 
-// supposing returns v as if the objects of r had been put, and its nodes drained.
+// supposing returns v as if the objects of r had been put, and its nodes drained or lost.
 func supposing(v View, r api.PlanRequest) (*supposed, error) {
 	o := &supposed{
 		View:      v,
@@ -26,6 +28,7 @@ func supposing(v View, r api.PlanRequest) (*supposed, error) {
 		fleets:    map[api.Ref]*api.Fleet{},
 		instances: map[string]map[string]*api.Instance{},
 		draining:  map[string]bool{},
+		lost:      map[string]bool{},
 		asked:     map[api.Ref]bool{},
 	}
 	if r.Service != nil {
@@ -44,7 +47,12 @@ func supposing(v View, r api.PlanRequest) (*supposed, error) {
 		}
 	}
 	for _, name := range r.Drain {
-		if err := o.drain(name); err != nil {
+		if err := o.mark(o.draining, "drain", name); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range r.Lose {
+		if err := o.mark(o.lost, "lose", name); err != nil {
 			return nil, err
 		}
 	}
@@ -53,10 +61,42 @@ func supposing(v View, r api.PlanRequest) (*supposed, error) {
 
 // ReplicaAt implements replicaView.
 func (o *supposed) ReplicaAt(i *api.Instance) string {
-	if v, ok := o.View.(replicaView); ok {
-		return v.ReplicaAt(i)
+	v, ok := o.View.(holderView)
+	if !ok || v.ReplicaAt(i) == "" {
+		return ""
+	}
+	for _, n := range v.Holders(i) {
+		if n.Reachable() && !o.lost[n.ID] {
+			return n.ID
+		}
 	}
 	return ""
+}
+
+// WaitsFor implements replicaView.
+func (o *supposed) WaitsFor(i *api.Instance, n *api.Node) string {
+	v, ok := o.View.(holderView)
+	if !ok || v.ReplicaAt(i) != o.ReplicaAt(i) { // the view would promise a replica that is lost too
+		return api.WaitsFor(n)
+	}
+	return v.WaitsFor(i, n)
+}
+
+// holderView is a [replicaView] that knows every replica of an instance.
+type holderView interface {
+	replicaView
+	Holders(*api.Instance) []*api.Node
+}
+
+// lostLeases has the leases of lost nodes ended. Only the leader knows the others.
+type lostLeases struct {
+	others Leases
+	lost   map[string]bool
+}
+
+// Ended implements [Leases].
+func (l lostLeases) Ended(node string, now time.Time) bool {
+	return l.lost[node] || l.others != nil && l.others.Ended(node, now)
 }
 
 func (o *supposed) putService(s *api.Service) error {
@@ -137,8 +177,8 @@ func (o *supposed) keepProgram(i, have *api.Instance) {
 	i.ServiceRevision, i.Unfit = have.ServiceRevision, have.Unfit
 }
 
-// drain takes a node's id or its name.
-func (o *supposed) drain(name string) error {
+// mark adds a node to a set. It takes the node's id or its name.
+func (o *supposed) mark(set map[string]bool, verb, name string) error {
 	found := ""
 	for n := range o.View.Nodes() {
 		if n.ID == name || n.Name == name && found == "" {
@@ -146,9 +186,9 @@ func (o *supposed) drain(name string) error {
 		}
 	}
 	if found == "" {
-		return api.Errorf(api.CodeNotFound, "plan to drain node %s: it does not exist", name)
+		return api.Errorf(api.CodeNotFound, "plan to %s node %s: it does not exist", verb, name)
 	}
-	o.draining[found] = true
+	set[found] = true
 	return nil
 }
 
@@ -188,6 +228,10 @@ func (o *supposed) Nodes() iter.Seq[*api.Node] {
 			if o.draining[n.ID] {
 				n = n.Clone()
 				n.Eligibility = api.EligibilityDraining
+			}
+			if o.lost[n.ID] {
+				n = n.Clone()
+				n.Status, n.Deadline = api.NodeDown, time.Time{}
 			}
 			if !yield(n) {
 				return

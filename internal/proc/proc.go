@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // BootID names this boot of the machine; it is empty where the kernel does not tell.
@@ -27,6 +28,9 @@ type Stat struct {
 	Session int
 	Start   uint64 // clock ticks since boot
 	Exit    int    // the wait status of a process that has ended; 0 also if this process may not know
+
+	CPU      time.Duration // with that of the children that it has waited for
+	Resident int64         // bytes
 }
 
 // Ended reports whether the process has ended: a zombie, or being removed.
@@ -65,5 +69,10 @@ func parseStat(b []byte) (Stat, error) {
 	if len(fields) >= 50 {
 		exit, _ = strconv.Atoi(fields[49])
 	}
-	return Stat{State: fields[0][0], Parent: parent, Group: group, Session: session, Start: start, Exit: exit}, nil
+	s := Stat{State: fields[0][0], Parent: parent, Group: group, Session: session, Start: start, Exit: exit, CPU: ticks(fields[11:15]...)}
+	if len(fields) >= 22 {
+		pages, _ := strconv.ParseInt(fields[21], 10, 64)
+		s.Resident = pages * int64(os.Getpagesize())
+	}
+	return s, nil
 }

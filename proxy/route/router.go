@@ -54,6 +54,7 @@ type Router struct {
 	services atomic.Pointer[node[*Service]]
 	made     atomic.Uint64 // counts the changes after which a name may lead to another *Service
 	hosts    atomic.Pointer[node[*hostRoutes]]
+	standIns atomic.Uint32 // see Taken
 
 	mu      sync.Mutex // guards every change
 	drains  map[*Target]chan struct{}

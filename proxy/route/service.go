@@ -25,6 +25,9 @@ type Service struct {
 
 	tallies  [mostTallies]*tally // the last opened comes first; guarded by the router's mutex
 	attached attachment
+
+	counts atomic.Pointer[[]*revisionCounts] // the newest comes first
+	wakes  atomic.Uint32                     // since the last Take
 }
 
 func (s *Service) key() string { return s.name }

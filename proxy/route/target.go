@@ -47,6 +47,7 @@ type Target struct {
 	backend  atomic.Pointer[Backend]      // nil unless the gate is open
 	served   atomic.Uint64                // see CountServed
 	took     atomic.Int64
+	counts   targetCounts
 }
 
 func (t *Target) key() string { return t.id }

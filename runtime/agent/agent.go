@@ -39,6 +39,7 @@ type Agent struct {
 	pauses    pauses
 	stills    stills
 	commands  commands
+	stirs     stirs
 	metrics   *metrics
 	users     *users.Users
 	// shortages bounds how often the log says that ten itself lacks something.

@@ -61,6 +61,7 @@ func (a *Agent) beginCommand(c *command, run func()) bool {
 		return false
 	}
 	a.commands.add(c)
+	a.stirs.add(c.ref)
 	a.wg.Go(func() {
 		runtime.LockOSThread() // see [driver.Spec.Attached]
 		defer runtime.UnlockOSThread()

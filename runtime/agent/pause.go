@@ -76,6 +76,7 @@ func (a *Agent) WhileAtRest(ctx context.Context, ref api.Ref, f func() error) er
 		a.pauses.end(ref)
 		return api.Errorf(api.CodeConflict, "stop %s for a moment: a command of 'ten exec' works on its data: try again when it has ended", ref)
 	}
+	a.stirs.add(ref)
 	o, _ := a.Observed(ref)
 	asg, _ := a.cfg.Specs.Assignment(ref)
 	waits := o.State == api.StatePending || o.State == api.StateStopping && asg.Fenced

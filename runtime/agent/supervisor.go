@@ -78,6 +78,7 @@ type ticket struct {
 }
 
 func newSupervisor(a *Agent, ref api.Ref, asg api.Assignment) *supervisor {
+	a.stirs.add(ref)
 	o := a.observedNow(ref)
 	s := &supervisor{
 		agent:    a,

@@ -26,6 +26,13 @@ type Config struct {
 	Dir        string
 	Logger     *slog.Logger          // nil means none
 	Registerer prometheus.Registerer // nil means none
+	Sleepers   Sleepers              // nil means none
+}
+
+// Sleepers spares [Store.Watch] the walk through data that can't have changed.
+type Sleepers interface {
+	// Size returns the size of an instance's data, if they are as they were last measured.
+	Size(api.Ref) (api.Size, bool)
 }
 
 // Store has the data directories of this node's instances. A directory's name is its path

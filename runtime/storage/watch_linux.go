@@ -136,9 +136,16 @@ func (s *Store) measure(ctx context.Context, m *measure, svc *api.Service) (ther
 			return true, err
 		}
 	}
-	if m.used = c.used; c.method == "" {
-		m.used, err = s.walk(ctx, name)
+	if m.used = c.used; c.method != "" {
+		return true, nil
 	}
+	if s.cfg.Sleepers != nil {
+		if used, ok := s.cfg.Sleepers.Size(m.ref); ok {
+			m.used = used
+			return true, nil
+		}
+	}
+	m.used, err = s.walk(ctx, name)
 	return true, err
 }
 

@@ -63,12 +63,14 @@ func (s *Server) promoteNode(c *call) (*api.Member, error) {
 
 // plan tells where instances would go if the request's objects were put first.
 func (s *Server) plan(c *call, req *api.PlanRequest) (api.PlanResult, error) {
-	for n, name := range req.Drain {
-		node, err := nodeIn(c.view, name)
-		if err != nil {
-			return api.PlanResult{}, err
+	for _, nodes := range [][]string{req.Drain, req.Lose} {
+		for n, name := range nodes {
+			node, err := nodeIn(c.view, name)
+			if err != nil {
+				return api.PlanResult{}, err
+			}
+			nodes[n] = node.ID
 		}
-		req.Drain[n] = node.ID
 	}
 	if svc := req.Service; svc != nil {
 		if cur, ok := c.view.Service(svc.Name); ok {

@@ -171,6 +171,8 @@ type Config struct {
 	// Activity asks all nodes about their instances with an id; "" is all.
 	Activity func(ctx context.Context, id string) []Activity
 	Seeing   Seeing
+	// Series asks all nodes about the last hours. The node of the query is an id.
+	Series func(ctx context.Context, q api.SeriesQuery) api.Series
 	// Domain ends the programs' host names.
 	Domain string
 	// FromPerson reports whether a request over loopback comes from no instance.

@@ -43,6 +43,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/registry"
 	"github.com/tenement-fleet/tenement/server/replicas"
 	"github.com/tenement-fleet/tenement/server/telemetry"
+	"github.com/tenement-fleet/tenement/server/usage"
 )
 
 // declareAgain is the pause before the file is declared again after a temporary error.
@@ -104,7 +105,7 @@ type Node struct {
 	provider  *registry.Registry
 	api       *httpapi.Server
 	proxy     *proxy.Proxy
-	sizes     sizes
+	usage     gauges
 
 	certificates *certificates.Keeper
 
@@ -121,7 +122,7 @@ type Node struct {
 // requests can be answered. On an error it leaves nothing open.
 func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	n := &Node{cfg: opts.Config, log: opts.Logger, now: opts.Now, able: opts.Machine, httpPort: opts.HTTPPort}
-	n.sizes.wanted = make(chan chan struct{})
+	n.usage.sizes = usage.NewSizes()
 	n.life, n.end = context.WithCancelCause(context.Background())
 	defer func() {
 		if err != nil {
@@ -167,7 +168,7 @@ func (n *Node) openPeers(ctx context.Context, opts Config) (err error) {
 
 // openStorage finds out how the instances' data can be kept within their quotas.
 func (n *Node) openStorage(context.Context, Config) (err error) {
-	n.storage, err = storage.Open(storage.Config{DataDir: n.cfg.DataDir, Dir: n.path(), Logger: n.log, Registerer: n.registry})
+	n.storage, err = storage.Open(storage.Config{DataDir: n.cfg.DataDir, Dir: n.path(), Logger: n.log, Registerer: n.registry, Sleepers: meters{n}})
 	if err != nil {
 		return err
 	}
@@ -295,6 +296,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 	n.agent, n.lease.fences = a, a.Fences
 	n.onClose(func() error { return within.Limit(ctx, 30*time.Second, a.Close) })
 	n.pump = newPump(n.consensus, n.router, a.Changed)
+	n.openUsage()
 	return nil
 }
 
@@ -345,6 +347,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting,
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
 		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson,
+		Seeing: httpapi.Seeing{Usage: n.clusterUsage}, Series: n.usage.cluster.Series,
 	})
 	if err != nil {
 		return err
@@ -364,6 +367,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates,
 		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
+		Usage: n.usage.meter,
 	}
 	n.peers.Port.SetHandler(peering.Handler(n.calls.Here))
 	return nil

@@ -75,6 +75,8 @@ var endpoints = []struct {
 	{"POST /rollout/prepare", "{}", false},
 	{"POST /rollout/answers", "{}", false},
 	{"POST /activity", "{}", false},
+	{"POST /usage", "{}", false},
+	{"POST /usage/series", "{}", false},
 	{"POST /runs/output", "{}", false},
 	{"POST /logs", "{}", false},
 	{"POST /logs/stream", "{}", false},

@@ -28,6 +28,7 @@ type Config struct {
 	Commands Commands
 	Runs     Runs
 	Meter    Meter
+	Usage    Usage
 	Backups  Backups
 
 	Certificates Certificates
