@@ -155,7 +155,6 @@ func wakeClosed(router *route.Router, waker Waker) func(context.Context, api.Ref
 		if router.IsOpen(ref) {
 			return nil
 		}
-		router.CountWake(ref)
 		return waker.Wake(ctx, ref)
 	}
 }

@@ -13,21 +13,21 @@ import (
 )
 
 func (a *app) planCommand() *cobra.Command {
-	var drain []string
+	var drain, lose []string
 	cmd := &cobra.Command{
 		Use: "plan [SERVICE|SERVICE:ID]", Short: "Show where instances would go, and why",
 		Long: `Shows where the leader would place all instances, those of a service or fleet,
 or one instance. It gives the reason for each choice, or says why no node fits.
 You may name an instance that does not exist yet. The command changes nothing.
 It exits with 1 if an instance has no place.`,
-		Example:           "  ten plan\n  ten plan notes:alice\n  ten plan --drain n2",
+		Example:           "  ten plan\n  ten plan notes:alice\n  ten plan --drain n2\n  ten plan --lose n2",
 		Args:              between(0, 1),
 		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var result *api.PlanResult
 			var names map[string]string
 			err := a.call(cmd.Context(), "planning", answerTime, func(ctx context.Context, c *client.Client) error {
-				req := api.PlanRequest{Drain: drain}
+				req := api.PlanRequest{Drain: drain, Lose: lose}
 				if len(args) > 0 {
 					if err := planFor(ctx, c, &req, args[0]); err != nil {
 						return err
@@ -52,6 +52,9 @@ It exits with 1 if an instance has no place.`,
 			if err := a.printPlan(result, names); err != nil {
 				return err
 			}
+			if len(lose) > 0 && len(result.Changes) > 0 && !a.json {
+				a.note("%s", lossSummary(result.Changes))
+			}
 			for i := range result.Changes {
 				if result.Changes[i].Node == "" {
 					return errNoPlace
@@ -62,7 +65,40 @@ It exits with 1 if an instance has no place.`,
 	}
 	cmd.Flags().StringSliceVar(&drain, "drain", nil, "as if this `node` were drained")
 	must(cmd.RegisterFlagCompletionFunc("drain", completeFlag(a.nodeNames)))
+	cmd.Flags().StringSliceVar(&lose, "lose", nil, "as if this `node` were lost")
+	must(cmd.RegisterFlagCompletionFunc("lose", completeFlag(a.nodeNames)))
 	return cmd
+}
+
+// lossSummary counts what becomes of the instances.
+func lossSummary(changes []api.Decision) string {
+	var move, wait, stay, unfit int
+	for _, d := range changes {
+		switch {
+		case d.Waits:
+			wait++
+		case d.Node == "":
+			unfit++
+		case d.Node == d.From:
+			stay++
+		default:
+			move++
+		}
+	}
+	text := fmt.Sprintf("%d would move", move)
+	if wait > 0 {
+		text += fmt.Sprintf(", %d would wait for the data", wait)
+	}
+	if stay > 0 {
+		text += fmt.Sprintf(", %d would stay", stay)
+	}
+	switch {
+	case unfit > 0:
+		text += fmt.Sprintf(", %d would fit nowhere", unfit)
+	case wait+stay == 0:
+		text += ", all fit"
+	}
+	return text
 }
 
 // planFor fills the request with the service, instance or fleet of that name.

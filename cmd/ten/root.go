@@ -78,7 +78,7 @@ func newRoot(a *app) *cobra.Command {
 	add(groupInstances, a.spawnCommand(), a.stopCommand(), a.removeCommand(), a.restartCommand(), a.migrateCommand(), a.psCommand(), a.healthCommand(),
 		a.weightCommand(), a.routeCommand(), a.logsCommand(), a.execCommand(), a.serviceCommand(), a.fleetCommand(), a.scaleCommand(), a.routesCommand(),
 		a.storageCommand(), a.dataSnapshotCommand())
-	add(groupInstances, a.runOnceCommand(), a.jobsCommand())
+	add(groupInstances, a.runOnceCommand(), a.jobsCommand(), a.topCommand())
 	add(groupInstances, a.startCommand(), a.listCommand(), a.statusCommand())
 	add(groupServer, a.serveCommand(), a.reloadCommand(), a.upgradeCommand(), a.tokenGenCommand(), a.tokenCommand(), a.eventsCommand())
 	add(groupServer, a.certsCommand())

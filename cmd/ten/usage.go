@@ -96,7 +96,8 @@ func didYouMean(parent *cobra.Command, name string) string {
 // otherWords are the names that other tools have for these commands. The whole command lines
 // are for words after 'ten backup'.
 var otherWords = map[string][]string{
-	"ps":      {"instances", "top"},
+	"ps":      {"instances"},
+	"top":     {"stats", "usage"},
 	"health":  {"check"},
 	"serve":   {"up", "daemon"},
 	"spawn":   {"create", "wake"},

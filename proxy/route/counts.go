@@ -167,9 +167,9 @@ func (r *Router) CountStandIn(s *Service, t *Target, b *Backend) {
 	}
 }
 
-// CountWake counts a wake, if the instance sleeps on this node.
+// CountWake counts a wake of an instance on this node.
 func (r *Router) CountWake(ref api.Ref) {
-	if t, ok := r.find(ref); ok && t.Here() && t.State() == Asleep {
+	if t, ok := r.find(ref); ok {
 		t.counts.wakes.Add(1)
 		t.service.wakes.Add(1)
 	}

@@ -399,7 +399,7 @@ func (s *supervisor) ask(t *ticket, ev event) {
 	before := s.m.Phase
 	s.handle(ev, "")
 	if ev == onWake && before.atRest() && s.m.Phase == pending {
-		s.agent.metrics.wakes.Inc()
+		s.agent.countWake(s.ref)
 	}
 }
 

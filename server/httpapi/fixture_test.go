@@ -83,6 +83,7 @@ func newFixture(t testing.TB, change ...func(*Config)) *fixture {
 		Serves: func(host string) bool { return host != "elsewhere.test" }, Provider: fakeProvider{}, CA: func() []byte { return []byte("a certificate") },
 		Routed: func(_ context.Context, index uint64) { f.routed = index },
 	}
+	measureNothing(&cfg)
 	for _, c := range change {
 		c(&cfg)
 	}

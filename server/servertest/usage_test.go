@@ -172,13 +172,16 @@ func TestUsageOfAFailedRevision(t *testing.T) {
 	bad := put("1")
 	_, err := n.Client.PutInstance(ctx, &api.Instance{Service: "app", ID: "a", Desired: api.DesiredAsleep, Settings: &api.Settings{StorageQuota: 2 * api.MiB}}, nil)
 	noError(t, err)
-	n.Wait(ref("a"), api.StateAsleep)
+	_, err = n.Client.WaitInstance(ctx, ref("a"), func(i *api.Instance) (bool, error) { return i.Node != "", nil })
+	noError(t, err)
 	if status, _, err := n.Get("a.app.localhost", "/"); status < 500 {
 		t.Fatalf("got %d, %v", status, err)
 	}
 	put("0")
+	ahead.Add(int64(2 * time.Second))
+	awaitUsage(t, n, "the error", func(u *api.Usage) bool { return len(u.Revisions) > 0 })
 	ahead.Add(int64(4 * time.Minute))
-	u := awaitUsage(t, n, "the error", func(u *api.Usage) bool { return len(u.Revisions) > 0 })
+	u := awaitUsage(t, n, "the error stays", func(u *api.Usage) bool { return len(u.Revisions) > 0 })
 	if want := (api.RevisionUsage{Service: "app", Revision: bad, Traffic: api.Traffic{Requests: 1, Errors: 1}}); u.Revisions[0] != want || rowOf(u, "a").Quota != 2*api.MiB {
 		t.Errorf("got %+v, want %+v and the instance's own quota", u, want)
 	}

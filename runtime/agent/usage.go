@@ -59,3 +59,11 @@ func (a *Agent) PIDs() map[api.Ref]int {
 	}
 	return out
 }
+
+// countWake counts a wake in the metrics, and for the instance if the gate counts those.
+func (a *Agent) countWake(ref api.Ref) {
+	a.metrics.wakes.Inc()
+	if g, ok := a.cfg.Gate.(interface{ CountWake(api.Ref) }); ok {
+		g.CountWake(ref)
+	}
+}
