@@ -42,7 +42,7 @@ func TestTopInAPipe(t *testing.T) {
 one     0.5/2  1GiB (25%)  1GiB (10%)    0.0         0       0
 
 INSTANCE     SERVER  CPU  MEMORY        DISK  REQ/S  REQUESTS  ERRORS
-notes:bob    one     25%   30MiB           0    1.5        40       2
+notes:bob    one     25%   30MiB          0B    1.5        40       2
 notes:alice  one       -       -  9MiB (90%)    0.0         0       0
 `
 	if out != want || code != exitOK || !strings.Contains(notes, "no answer from two") {

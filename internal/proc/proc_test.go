@@ -17,7 +17,7 @@ func TestParseStat(t *testing.T) {
 		t.Fatal(line)
 	}
 	got, err := parseStat([]byte(line))
-	if want := (Stat{'S', 1, 41, 40, 777, 9}); err != nil || got != want {
+	if want := (Stat{'S', 1, 41, 40, 777, 9, 0, int64(os.Getpagesize())}); err != nil || got != want {
 		t.Errorf("parseStat = %+v, %v, want %+v", got, err, want)
 	}
 	for _, bad := range []string{"", "42 (a", "42 (a) S", "42 (a) S" + strings.Repeat(" x", 50)} {
