@@ -78,6 +78,7 @@ type ticket struct {
 }
 
 func newSupervisor(a *Agent, ref api.Ref, asg api.Assignment) *supervisor {
+	a.stirs.add(ref)
 	o := a.observedNow(ref)
 	s := &supervisor{
 		agent:    a,
@@ -398,7 +399,7 @@ func (s *supervisor) ask(t *ticket, ev event) {
 	before := s.m.Phase
 	s.handle(ev, "")
 	if ev == onWake && before.atRest() && s.m.Phase == pending {
-		s.agent.metrics.wakes.Inc()
+		s.agent.countWake(s.ref)
 	}
 }
 
