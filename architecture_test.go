@@ -35,6 +35,7 @@ var allowed = map[string][]string{
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
 		"server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates",
+		"server/scrape",
 		"consensus", "runtime", "proxy", "api",
 	},
 	"server/peers":           {"server/peering", "server/config", "consensus", "proxy", "api"},
@@ -50,6 +51,7 @@ var allowed = map[string][]string{
 	"server/httpapi":         {"server/httpapi", "server/auth", "terraform/modules", "api"},
 	"server/auth":            {"server/auth", "api"},
 	"server/telemetry":       {"server/telemetry", "api"},
+	"server/scrape":          {"api"},
 	"server/registry":        {"server/registry", "api"},
 	"server/install":         {"server/install", "api"},
 	"consensus":              {"consensus", "api"},

@@ -27,6 +27,7 @@ var types = []any{
 	new(api.Replica), new(api.Failover),
 	new(api.DataDifference), new(api.DataFile),
 	new(api.UpgradeRequest), new(api.UpgradeResult), new(api.Telemetry), new(api.TLSStatus),
+	new(api.MetricPush), new(api.MetricSource),
 	new(api.TLSCertificate), new(api.TLSOrder), new(api.ACME), new(api.ACMESecrets), new(api.RenewRequest), new(api.ServerHealth),
 	new(api.Job), new(api.JobStatus), new(api.Run), new(api.RunRequest), new(api.RunQuery), new(api.RunOutput), new(api.RunPiece),
 	new(api.Settings), new(api.SettingsChange),

@@ -91,6 +91,8 @@ type Service struct {
 	Health         string    `json:"health,omitempty"`
 	HealthInterval Duration  `json:"health_interval"`
 	Isolation      Isolation `json:"isolation"`
+	// Metrics is the HTTP path at which its programs serve metrics for Prometheus; empty scrapes none.
+	Metrics string `json:"metrics,omitempty"`
 	// IsolationFallbacks are the levels to use on a node where Isolation does not work, in order of
 	// preference. Without any it is an error.
 	IsolationFallbacks []Isolation `json:"isolation_fallbacks,omitempty"`
@@ -255,6 +257,7 @@ func (s *Service) Validate() error {
 	check(&c, !hasNUL(s.Workdir), "workdir", s.Workdir, "a path without NUL bytes")
 	check(&c, !hasNUL(s.Socket), "socket", s.Socket, "a path without NUL bytes")
 	check(&c, validHealth(s.Health), "health", s.Health, "an HTTP path that starts with /")
+	check(&c, validHealth(s.Metrics), "metrics", s.Metrics, "an HTTP path that starts with /, such as /metrics")
 	s.validateIsolation(&c)
 	s.validateWritable(&c)
 	s.validatePort(&c)

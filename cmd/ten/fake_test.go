@@ -133,6 +133,7 @@ func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.routeCluster(mux)
 	f.routeStorage(mux)
 	f.certs.route(mux)
+	routeMetrics(mux)
 	mux.ServeHTTP(w, r)
 }
 

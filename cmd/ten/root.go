@@ -79,6 +79,7 @@ func newRoot(a *app) *cobra.Command {
 		a.weightCommand(), a.routeCommand(), a.logsCommand(), a.execCommand(), a.serviceCommand(), a.fleetCommand(), a.scaleCommand(), a.routesCommand(),
 		a.storageCommand(), a.dataSnapshotCommand())
 	add(groupInstances, a.runOnceCommand(), a.jobsCommand())
+	add(groupInstances, a.metricsCommand())
 	add(groupInstances, a.startCommand(), a.listCommand(), a.statusCommand())
 	add(groupServer, a.serveCommand(), a.reloadCommand(), a.upgradeCommand(), a.tokenGenCommand(), a.tokenCommand(), a.eventsCommand())
 	add(groupServer, a.certsCommand())

@@ -106,6 +106,7 @@ func serviceNeeds(s *api.Service) int {
 		since(5, s.Bundle != "" || s.Build != "" || s.Built != "" || s.Migrate != ""),
 		since(5, s.StorageReplicas != 0 || s.StorageReplicateEvery != 0),
 		since(5, s.Port != 0 || len(s.Writable) > 0),
+		since(5, s.Metrics != ""),
 	)
 }
 

@@ -105,6 +105,7 @@ const other = `
   io_limit = "20MiB"
   storage_quota_soft = false
   storage_quota = "3GiB"
+  metrics = "/metrics"
   storage_replicas = 1
   storage_replicate_every = "1m"
   storage_persist = true

@@ -28,6 +28,7 @@ type Spec struct {
 	Socket         types.String `tfsdk:"socket"`
 	Port           types.Int64  `tfsdk:"port"`
 	Health         types.String `tfsdk:"health"`
+	Metrics        types.String `tfsdk:"metrics"`
 	HealthInterval units.Value  `tfsdk:"health_interval"`
 	Isolation      types.String `tfsdk:"isolation"`
 	Fallbacks      types.List   `tfsdk:"isolation_fallbacks"`
@@ -113,7 +114,7 @@ func (m *Spec) Expand(ctx context.Context) (*api.Service, diag.Diagnostics) {
 	s := &api.Service{
 		Name: m.Name.ValueString(), Command: m.Command.ValueString(), Args: managed.Texts(m.Args),
 		Workdir: m.Workdir.ValueString(), Env: managed.Map(m.Env), SecretEnv: managed.Texts(m.SecretEnv), Socket: m.Socket.ValueString(),
-		Health: m.Health.ValueString(), HealthInterval: m.HealthInterval.Duration(d.HealthInterval),
+		Health: m.Health.ValueString(), HealthInterval: m.HealthInterval.Duration(d.HealthInterval), Metrics: m.Metrics.ValueString(),
 		Isolation: managed.TextOr(m.Isolation, d.Isolation), IsolationFallbacks: managed.Words[api.Isolation](m.Fallbacks),
 		Mounts: managed.Words[api.Mount](m.Mounts), Network: managed.TextOr(m.Network, api.Network("")),
 		Port: managed.IntOr(m.Port, 0), Writable: managed.Words[string](m.Writable),
@@ -227,6 +228,7 @@ func (m *Spec) flattenProgram(s *api.Service) {
 	m.SecretEnv = managed.TextList(m.SecretEnv, s.SecretEnv)
 	m.Socket = managed.Text(m.Socket, s.Socket)
 	m.Health = managed.Text(m.Health, s.Health)
+	m.Metrics = managed.Text(m.Metrics, s.Metrics)
 	m.Isolation = types.StringValue(string(s.Isolation))
 	m.Fallbacks = managed.TextList(m.Fallbacks, s.IsolationFallbacks)
 	m.Mounts = managed.TextList(m.Mounts, s.Mounts)

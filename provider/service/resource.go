@@ -209,6 +209,7 @@ func attributes() map[string]schema.Attribute {
 		},
 		"socket":    optional("The unix socket on which the program listens instead of PORT." + placeholders),
 		"health":    optional("The HTTP path whose 200 means healthy. Without one, accepting connections does."),
+		"metrics":   optional("The HTTP path of the program's metrics for Prometheus. Each server exports those of its instances that are awake. A change restarts nothing."),
 		"isolation": choice("How strongly instances are set apart; `ten doctor` tells what works on a server.", d.Isolation, api.Isolations()),
 		"isolation_fallbacks": schema.ListAttribute{
 			Optional: true, ElementType: types.StringType,

@@ -123,6 +123,7 @@ secret_env = ["GREETING"]
 socket = "/run/{name}-{id}.sock"
 health = "/health"
 health_interval = 3
+metrics = "/metrics"
 isolation = ["namespace", "sandbox"]
 mounts = ["/srv/models", "/srv/in:/in:rw"]
 network = "none"
@@ -199,7 +200,7 @@ func TestFull(t *testing.T) {
 		Services: []*api.Service{{
 			Name: "web", Command: "app", Args: []string{"serve", "--port", "{port}"}, Workdir: "sub",
 			Env: map[string]string{"GREETING": `hello "{id}"`, "odd.name": "\x01"}, SecretEnv: []string{"GREETING"},
-			Socket: "/run/{name}-{id}.sock", Health: "/health", HealthInterval: api.Seconds(3),
+			Socket: "/run/{name}-{id}.sock", Health: "/health", Metrics: "/metrics", HealthInterval: api.Seconds(3),
 			Isolation: api.IsolationNamespace, IsolationFallbacks: []api.Isolation{api.IsolationSandbox},
 			Mounts: []api.Mount{"/srv/models", "/srv/in:/in:rw"}, Network: api.NetworkNone, IdleTimeout: api.Seconds(60), StartupTimeout: 5.5e9,
 			RequestTimeout: api.Seconds(90), StopTimeout: api.Seconds(2), Restart: api.RestartOnFailure,

@@ -104,6 +104,7 @@ var serviceKeys = []key[api.Service]{
 		func(s *api.Service) *int { return &s.Port }),
 	text("health", "HTTP path whose 200 means healthy", func(s *api.Service) *string { return &s.Health }),
 	seconds("health_interval", "seconds between health checks", time.Millisecond, func(s *api.Service) *api.Duration { return &s.HealthInterval }),
+	text("metrics", "HTTP path of the program's metrics for Prometheus; the server exports them with its own", func(s *api.Service) *string { return &s.Metrics }),
 	isolation("isolation", "how it is set apart, or a list of levels of which the first that works is used; 'ten doctor' shows what does"),
 	list("mounts", "further paths that it sees, as SOURCE[:TARGET][:ro|:rw], both absolute; ro: to read only", func(s *api.Service) *[]api.Mount { return &s.Mounts }),
 	list("writable", "folders below workdir that hold data; each instance gets its own in its data directory, filled once from workdir",

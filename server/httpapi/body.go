@@ -165,6 +165,8 @@ func wantOf(t reflect.Type) string {
 		return "true or false"
 	case reflect.Int, reflect.Int64, reflect.Uint64:
 		return "a whole number"
+	case reflect.Float64:
+		return "a number"
 	case reflect.Slice:
 		return "a list, each " + wantOf(t.Elem())
 	case reflect.Map:

@@ -103,6 +103,10 @@ func sumFamily(out map[string]float64, f *dto.MetricFamily) {
 }
 
 func (s *Server) serveMetrics(c *call) error {
+	if write := s.programsPage(c); write != nil {
+		s.serveWithPrograms(c, write)
+		return nil
+	}
 	s.metrics.ServeHTTP(c.w, c.r)
 	return nil
 }

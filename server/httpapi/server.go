@@ -146,6 +146,8 @@ type Config struct {
 	Registry *prometheus.Registry
 	// MetricsPublic opens /metrics to callers without a token.
 	MetricsPublic bool
+	// Metrics is what admins get in /metrics beside the Registry.
+	Metrics ProgramMetrics
 	// TrustedProxies are the networks of proxies whose X-Forwarded-For is believed: without it
 	// all clients of a proxy would share the limit on failed logins.
 	TrustedProxies []netip.Prefix

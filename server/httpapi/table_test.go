@@ -64,6 +64,7 @@ var goodBodies = map[string]string{
 	"restoreSnapshot":   "a snapshot",
 	"removeLeftovers":   `{"leftovers":[]}`,
 	"findMissingChunks": `{"chunks":[]}`,
+	"pushMetric":        `{"name":"a","value":1,"service":"notes"}`,
 	"putBundle":         `{"files":1}`,
 	"moveInstance":      `{"to":"one"}`,
 	"putBackupPlan":     `{"to":"/b"}`,
@@ -199,6 +200,7 @@ func TestTableIsComplete(t *testing.T) {
 		"GET /api/routes", "POST /api/routes", "GET /api/routes/{name}", "PUT /api/routes/{name}", "DELETE /api/routes/{name}",
 		"POST /api/chunks/missing", "POST /api/chunks", "PUT /api/bundles/{digest}", "GET /api/bundles", "GET /api/bundles/{digest}", "POST /api/bundles/gc",
 		"GET /api/backup", "PUT /api/backup", "DELETE /api/backup", "GET /api/backups", "POST /api/backups", "POST /api/restore",
+		"GET /api/metrics", "POST /api/metrics",
 		"GET /api/tls/acme", "PUT /api/tls/acme", "DELETE /api/tls/acme", "POST /api/tls/renew",
 		"GET /api/services/{name}/history", "POST /api/services/{name}/deploy", "POST /api/services/{name}/rollback",
 		"POST /api/services/{name}/rollout", "POST /api/instances/{instance}/deploy", "PATCH /api/instances/{instance}/settings",
@@ -228,7 +230,7 @@ func TestTableIsComplete(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)
 	}
-	if want := []string{"listLogs", "streamLogs", "listInstances", "getInstance", "getHealth"}; !slices.Equal(tenant, want) {
+	if want := []string{"listLogs", "streamLogs", "listInstances", "getInstance", "getHealth", "pushMetric"}; !slices.Equal(tenant, want) {
 		t.Errorf("open to tenants: %q, want %q", tenant, want)
 	}
 	if want := []string{

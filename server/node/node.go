@@ -338,10 +338,11 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		return err
 	}
 	trusted := n.cfg.TrustedNetworks()
+	metrics := n.programMetrics()
 	n.api, err = httpapi.New(httpapi.Config{ //nolint:contextcheck // each request has its own
 		NodeID: n.consensus.ID(), Version: opts.Version, Cluster: c, Backups: n.backups, Certificates: n.certificates,
 		Runtime: all, Storage: withAges{all, n.backups, n.now}, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
-		Registry: n.registry, MetricsPublic: n.cfg.MetricsPublic, Upgrade: opts.Upgrade, Logger: n.log, Now: opts.Now,
+		Registry: n.registry, MetricsPublic: n.cfg.MetricsPublic, Metrics: metrics, Upgrade: opts.Upgrade, Logger: n.log, Now: opts.Now,
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting,
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
 		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson,
@@ -362,7 +363,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	n.shutdowns = leader.NewShutdowns(n.majorityWithout, n.now)
 	n.calls.Here = peering.Config{
 		Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates,
-		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider,
+		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider, Metrics: metrics.Exporter,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
 	}
 	n.peers.Port.SetHandler(peering.Handler(n.calls.Here))

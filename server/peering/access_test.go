@@ -69,6 +69,7 @@ var endpoints = []struct {
 	{"POST /backups/restore", "{}", false},
 	{"POST /certificates/challenge", "{}", false},
 	{"POST /certificates/visited", "{}", false},
+	{"POST /metrics", "{}", false},
 	{"GET /provider", "", false},
 	{"GET /provider/a.zip", "", false},
 	{"GET /instances/app:one/exec", "", false},

@@ -18,6 +18,7 @@ type Config struct {
 	Runtime  Runtime
 	Storage  Storage
 	Lister   Lister
+	Metrics  Metrics
 	Store    Store
 	Replicas Replicas
 	Moves    Moves

@@ -113,6 +113,7 @@ type fake struct {
 
 func (f *fake) config() Config {
 	return Config{
+		Metrics:  f,
 		Replicas: noReplicas{}, Commands: f, Runs: f, Meter: f, Rollouts: f, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Store: emptyStore{},
 		Node: f, Runtime: f, Moves: noMoves{}, Storage: f, Lister: f, Logs: f, Founder: f, Provider: f, Logger: slog.New(slog.DiscardHandler),
 		Proxy: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

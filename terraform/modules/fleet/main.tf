@@ -32,6 +32,7 @@ resource "ten_service" "this" {
   socket              = var.service.socket
   health              = var.service.health
   health_interval     = var.service.health_interval
+  metrics             = var.service.metrics
   isolation           = var.service.isolation
   isolation_fallbacks = var.service.isolation_fallbacks
   rootfs              = var.service.rootfs

@@ -84,6 +84,7 @@ variable "service" {
     socket              = optional(string)
     health              = optional(string)
     health_interval     = optional(string)
+    metrics             = optional(string)
     isolation           = optional(string)
     isolation_fallbacks = optional(list(string))
     rootfs              = optional(string)
