@@ -35,6 +35,7 @@ var allowed = map[string][]string{
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
 		"server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates", "server/usage",
+		"server/scrape",
 		"consensus", "runtime", "proxy", "api",
 	},
 	"server/peers":           {"server/peering", "server/config", "consensus", "proxy", "api"},
@@ -52,6 +53,7 @@ var allowed = map[string][]string{
 	"server/dashboard":       {},
 	"server/auth":            {"server/auth", "api"},
 	"server/telemetry":       {"server/telemetry", "api"},
+	"server/scrape":          {"api"},
 	"server/registry":        {"server/registry", "api"},
 	"server/install":         {"server/install", "api"},
 	"consensus":              {"consensus", "api"},

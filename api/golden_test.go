@@ -29,6 +29,7 @@ var types = []any{
 	new(api.Usage), new(api.Traffic), new(api.NodeUsage), new(api.InstanceUsage), new(api.RevisionUsage), new(api.Series), new(api.Point), new(api.SeriesQuery),
 	new(api.DataDifference), new(api.DataFile),
 	new(api.UpgradeRequest), new(api.UpgradeResult), new(api.Telemetry), new(api.TLSStatus),
+	new(api.MetricPush), new(api.MetricSource),
 	new(api.TLSCertificate), new(api.TLSOrder), new(api.ACME), new(api.ACMESecrets), new(api.RenewRequest), new(api.ServerHealth),
 	new(api.Job), new(api.JobStatus), new(api.Run), new(api.RunRequest), new(api.RunQuery), new(api.RunOutput), new(api.RunPiece),
 	new(api.Settings), new(api.SettingsChange),

@@ -134,6 +134,7 @@ func (f *fakeServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	f.routeStorage(mux)
 	f.certs.route(mux)
 	routeTickets(mux)
+	routeMetrics(mux)
 	mux.ServeHTTP(w, r)
 }
 

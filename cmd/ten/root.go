@@ -80,6 +80,7 @@ func newRoot(a *app) *cobra.Command {
 		a.storageCommand(), a.dataSnapshotCommand())
 	add(groupInstances, a.openCommand())
 	add(groupInstances, a.runOnceCommand(), a.jobsCommand(), a.topCommand())
+	add(groupInstances, a.metricsCommand())
 	add(groupInstances, a.startCommand(), a.listCommand(), a.statusCommand())
 	add(groupServer, a.serveCommand(), a.reloadCommand(), a.upgradeCommand(), a.tokenGenCommand(), a.tokenCommand(), a.eventsCommand())
 	add(groupServer, a.certsCommand())

@@ -70,6 +70,7 @@ var endpoints = []struct {
 	{"POST /certificates/challenge", "{}", false},
 	{"POST /certificates/visited", "{}", false},
 	{"POST /tickets/spend", "{}", false},
+	{"POST /metrics", "{}", false},
 	{"GET /provider", "", false},
 	{"GET /provider/a.zip", "", false},
 	{"GET /instances/app:one/exec", "", false},
