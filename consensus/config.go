@@ -44,6 +44,8 @@ type Config struct {
 	// Export changes the state on its way into a snapshot file, and Import on its way out of one.
 	// Default: no change.
 	Export, Import func(*state.View) *state.View
+	// Applied is told of every command that has an effect; see [state.Store.Observe]. It may be nil.
+	Applied func(state.Change)
 	// LeaseTTL is for how long [Node.GrantLease] grants. Default 10 s.
 	LeaseTTL time.Duration
 	// Stabilization is how long a server must be healthy before it is given a vote, and

@@ -32,7 +32,7 @@ func (n *Node) ApplyForwarded(ctx context.Context, from string, batch []Forwarde
 		}
 		var p proposal
 		if err == nil {
-			p, err = n.newProposal(c)
+			p, err = n.newProposal(c, batch[i].Actor)
 		}
 		if err == nil && !n.trySlot() {
 			addUpTo(i) // who waits for a slot must not hold any that are not at work

@@ -101,6 +101,12 @@ func (n *Node) Leader() (id, address string, ok bool) {
 	return string(i), string(a), i != ""
 }
 
+// LeaderChanged returns a channel that is closed when this node next gains or loses a leader.
+func (n *Node) LeaderChanged() <-chan struct{} {
+	changed, _ := n.leaders.state()
+	return changed
+}
+
 // Term returns Raft's current term, which grows with every election.
 func (n *Node) Term() uint64 { return n.raft.CurrentTerm() }
 

@@ -91,6 +91,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		stop:        func() {},
 	}
 	n.close = sync.OnceValue(n.shutDown)
+	n.store.Observe(cfg.Applied)
 	n.pilot.reset()
 	n.lead.changed = make(chan struct{})
 	n.batch = newBatch(func(entry []byte) raft.ApplyFuture { return n.raft.Apply(entry, enqueueWait) })

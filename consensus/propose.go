@@ -61,7 +61,7 @@ func (n *Node) checkWritable(c *state.Command) error {
 // write has one command written and applied, and returns what it resulted in. When ctx
 // ends first the command may still take effect.
 func (n *Node) write(ctx context.Context, c *state.Command) (state.Result, error) {
-	p, err := n.newProposal(c)
+	p, err := n.newProposal(c, ActorOf(ctx))
 	if err != nil {
 		return state.Result{}, err
 	}
@@ -72,10 +72,13 @@ func (n *Node) write(ctx context.Context, c *state.Command) (state.Result, error
 	return n.outcome(ctx, p)
 }
 
-// newProposal encodes a command with the present time.
-func (n *Node) newProposal(c *state.Command) (proposal, error) {
+// newProposal encodes a command with the present time and its actor.
+func (n *Node) newProposal(c *state.Command, actor Actor) (proposal, error) {
 	c.Time = n.cfg.Now().UTC()
 	c.Remember = c.Removes() && n.View().MinStateVersion() >= state.RememberVersion
+	if c.Actor = actor.Name; c.Actor != "" && n.View().MinStateVersion() < state.ReasonsVersion {
+		c.Actor = ""
+	}
 	b, err := c.Encode()
 	return proposal{command: b, done: make(chan answer, 1)}, err
 }

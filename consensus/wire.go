@@ -20,6 +20,8 @@ type Actor struct {
 	// Node is the id of the node that acts by itself, or through whose local socket a
 	// person does. It must be the node that forwards.
 	Node string `json:"node,omitempty"`
+	// Name is what the history calls the person behind it. It grants nothing.
+	Name string `json:"name,omitempty"`
 }
 
 // Forwarded is a command on its way to the leader.

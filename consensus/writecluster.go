@@ -120,6 +120,9 @@ func (n *Node) Place(ctx context.Context, placements []state.Placement) error {
 			return err
 		}
 	}
+	if n.View().MinStateVersion() < state.ReasonsVersion {
+		placements = state.WithoutReasons(placements)
+	}
 	return errorOf(n.propose(ctx, &state.Command{Place: &state.Place{Placements: placements}}))
 }
 

@@ -29,7 +29,7 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 		var off []string
 		v := seen.look(c.View(), now, cfg.Now())
 		v.shuttingDown, off = cfg.Shutdowns.look()
-		plan := ahead.filter(ctx, v, schedule.Plan(v, now, leases{c, cfg.Now}))
+		plan := ahead.filter(ctx, v, schedule.PlanWithReasons(v, now, leases{c, cfg.Now}))
 		plan = append(plan, stayed(v.View, off)...)
 		for batch := range slices.Chunk(plan, BatchSize) {
 			if err := c.Place(ctx, batch); err != nil {

@@ -141,7 +141,8 @@ func stayed(v *state.View, off []string) (out []state.Placement) {
 			continue
 		}
 		if s, ok := v.Service(i.Service); ok && s.Persist() {
-			out = append(out, state.Placement{Ref: i.Ref(), Node: home.ID, Generation: i.Generation + 1})
+			why := home.Name + " went off before its data were copied: it waits for that server"
+			out = append(out, state.Placement{Ref: i.Ref(), Node: home.ID, Generation: i.Generation + 1, Why: why})
 		}
 	}
 	return out

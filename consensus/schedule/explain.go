@@ -116,14 +116,14 @@ func (p *planner) explainTurn(b *batch, it item) {
 
 // explainPlace tells of an instance that goes to the only node in question.
 func (p *planner) explainPlace(b *batch, it item, n int32, how string) {
-	if p.why != nil {
+	if p.how = how; p.why != nil {
 		p.explain(b, it, p.nodes[n].ID, how, nil)
 	}
 }
 
 // explainChoice tells of an instance that goes to the best node.
 func (p *planner) explainChoice(b *batch, it item, n int32) {
-	if p.why == nil {
+	if p.why == nil && !p.reasons {
 		return
 	}
 	l, g := &p.list, b.group
@@ -139,7 +139,17 @@ func (p *planner) explainChoice(b *batch, it item, n int32) {
 		}
 		how += fmt.Sprintf(", %d%% full with it", best.load/10_000)
 	}
-	p.explain(b, it, p.nodes[n].ID, how, p.excluded(b))
+	if p.how = how; p.why != nil {
+		p.explain(b, it, p.nodes[n].ID, how, p.excluded(b))
+	}
+}
+
+// reasonFor returns the Why of the placement that choose has just made.
+func (p *planner) reasonFor(b *batch, it item) string {
+	if !p.reasons {
+		return ""
+	}
+	return p.cause(b, it) + ": " + p.how
 }
 
 func (p *planner) explainNowhere(b *batch, it item) {

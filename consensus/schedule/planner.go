@@ -18,6 +18,9 @@ type planner struct {
 	// wholeDrain plans all moves off draining nodes, not just the next one of each.
 	wholeDrain bool
 	why        *explanation // nil unless reasons are asked for
+	// reasons has each placement say why. How is why choose has taken its last node.
+	reasons bool
+	how     string
 
 	nodes    []node // ordered by id
 	byID     map[string]int32
@@ -238,6 +241,7 @@ func (p *planner) commit(b *batch, it item, n int32) {
 		Node:         p.nodes[n].ID,
 		Generation:   it.Generation + 1,
 		KeepPrevious: p.keepsPrevious(b, it),
+		Why:          p.reasonFor(b, it),
 	})
 }
 

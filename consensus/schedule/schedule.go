@@ -45,7 +45,17 @@ type Leases interface {
 // instance of every node that is being drained. An instance that is well stays where it is,
 // even if a better node has come up or its rules have changed. Nil leases never end.
 func Plan(v View, now time.Time, leases Leases) []state.Placement {
+	return newPlanner(v, now, leases).plan()
+}
+
+// PlanWithReasons is [Plan] with a Why in each placement, in the words of [Explain].
+func PlanWithReasons(v View, now time.Time, leases Leases) []state.Placement {
 	p := newPlanner(v, now, leases)
+	p.reasons = true
+	return p.plan()
+}
+
+func (p *planner) plan() []state.Placement {
 	if p.nothingToDo() {
 		return nil
 	}

@@ -79,6 +79,9 @@ type Command struct {
 	// Remember makes names keep the data of instances that the command removes, see [Remains]. The
 	// leader sets it as soon as every member understands it.
 	Remember bool `json:"remember,omitempty"`
+	// Actor names who has asked for the command, for [Change]. The state does not keep it. The leader
+	// sets it as soon as every member understands it.
+	Actor string `json:"actor,omitempty"`
 }
 
 // InitCluster names the cluster, once and for ever.
@@ -153,6 +156,8 @@ type Placement struct {
 	// KeepPrevious lets the present node serve the instance until the new one does: until a
 	// report says so, or an [EndMove] comes.
 	KeepPrevious bool `json:"keep_previous,omitempty"`
+	// Why is the reason in words, for [Change]. The state does not keep it.
+	Why string `json:"why,omitempty"`
 }
 
 // EndMove ends the serving by the previous node, see [Placement.KeepPrevious], if the instance

@@ -16,6 +16,8 @@ type Store struct {
 
 	mu     sync.Mutex // guards events; view changes under it too, so that both fit
 	events ring
+
+	observe func(Change) // may be nil
 }
 
 // New returns an empty store.
@@ -44,7 +46,7 @@ type Result struct {
 // rest was meant for a state that this store does not know.
 func (s *Store) Apply(entries ...[]byte) ([][]Result, error) {
 	results := make([][]Result, len(entries))
-	w := writer{data: s.View().data}
+	w := writer{data: s.View().data, observe: s.observe}
 	var err error
 	for i, e := range entries {
 		if results[i], err = w.applyEntry(e); err != nil {
@@ -60,6 +62,8 @@ type writer struct {
 	data
 	events []api.Event
 	txn    txn // reused for each command
+
+	observe func(Change) // may be nil
 }
 
 func (w *writer) applyEntry(entry []byte) ([]Result, error) {
@@ -94,6 +98,9 @@ func (w *writer) apply(c *Command) Result {
 		t.index = t.at
 		if n := c.Needs(); n > 1 {
 			t.stateVersion = max(t.stateVersion, n)
+		}
+		if w.observe != nil {
+			w.observe(Change{Command: c, Before: &View{data: w.data}, After: &View{data: t.data}, Events: t.events})
 		}
 		w.data = t.data
 		w.events = append(w.events, t.events...)

@@ -17,7 +17,7 @@ func (c *Command) Needs() int {
 	if op == nil {
 		return 1
 	}
-	return max(needs(op), since(RememberVersion, c.Remember))
+	return max(needs(op), since(RememberVersion, c.Remember), since(ReasonsVersion, c.hasReasons()))
 }
 
 // RememberVersion is the state version that Command.Remember came with.
