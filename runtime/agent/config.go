@@ -117,6 +117,10 @@ type Config struct {
 	// AwaitReplica waits, for a bounded time, until the replicas of an instance have its present data. It
 	// may be nil.
 	AwaitReplica func(context.Context, api.Ref)
+	// Record is told when a program starts or ends, and why. It must not wait. It may be nil.
+	Record func(api.Record)
+	// ActorOf names who is behind a call; "" for nobody. It may be nil.
+	ActorOf func(context.Context) string
 	// Hidden are paths that a program with a root directory of its own does not see: DataDir and other
 	// files of ten's.
 	Hidden []string

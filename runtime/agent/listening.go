@@ -57,7 +57,7 @@ func (s *supervisor) verify() {
 		_, err := s.agent.cfg.Readiness.Wait(ctx, port, "", owns)
 		return func() {
 			if err != nil && s.m.Obstacle != "" { // other errors are for the health checks to find
-				s.handle(onRestart, "")
+				s.handleBecause(onRestart, motive{why: s.m.Obstacle})
 			}
 		}
 	})

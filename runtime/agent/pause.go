@@ -111,7 +111,7 @@ func (a *Agent) WhileAtRest(ctx context.Context, ref api.Ref, f func() error) er
 // waits for the lease.
 func (s *supervisor) resume() {
 	if !s.m.Fenced {
-		s.handle(onWake, "")
+		s.handleBecause(onWake, motive{why: "the work on its data is done"})
 	} else if s.m.Want == api.DesiredRunning {
 		s.handle(onWantRunning, "")
 	}
@@ -129,7 +129,7 @@ func (a *Agent) putToRest(ctx context.Context, ref api.Ref, p *pause) error {
 	asleep := make(chan struct{})
 	go func() {
 		defer close(asleep)
-		err = a.ask(ctx, ref, onSleep)
+		err = a.ask(Because(ctx, "ten works on its data"), ref, onSleep)
 	}()
 	select {
 	case <-asleep:

@@ -74,7 +74,7 @@ func (s *supervisor) compareSpec() {
 	switch p := s.m.Phase; {
 	case p == failed && news && s.m.Want == api.DesiredAsleep && unpromoted(svc):
 		s.proving = true
-		s.handle(onRestart, "")
+		s.handleBecause(onRestart, s.forRollout())
 	case p == failed && news:
 		s.revision = min(s.revision, svc.Revision) // a sleeper's report of the revision would pass for its proof
 		s.handle(onRoll, "")
@@ -82,7 +82,7 @@ func (s *supervisor) compareSpec() {
 		s.handle(onRoll, "")
 	case p == asleep && onTrial(s.instance, s.revision):
 		s.proving = true
-		s.handle(onWake, "")
+		s.handleBecause(onWake, s.forRollout())
 	case p.serving():
 		s.idleIn(0)
 		if soon := s.agent.cfg.Now().Add(svc.HealthInterval.Std()); soon.Before(s.checkAt) {

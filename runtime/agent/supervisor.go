@@ -51,6 +51,7 @@ type supervisor struct {
 	startsEmpty bool // its data directory has vanished since the last start
 
 	turnState
+	motives
 
 	run      *run
 	launched chan launchResult // not nil while the driver is starting the program
@@ -204,6 +205,7 @@ func (s *supervisor) handle(ev event, detail string) {
 	if next.Phase != before.Phase {
 		s.changePhase(before.Phase, now)
 	}
+	s.record(&before, ev, detail, now)
 	s.agent.metrics.restarts.Add(float64(next.Restarts - before.Restarts))
 	if next.Purge && !before.Purge {
 		s.agent.logError("data not marked for removal", s.ref, s.agent.ephemeral.condemned.set(s.ref, true))
@@ -396,7 +398,7 @@ func (s *supervisor) ask(t *ticket, ev event) {
 		}
 	}
 	before := s.m.Phase
-	s.handle(ev, "")
+	s.handleFor(t.ctx, ev)
 	if ev == onWake && before.atRest() && s.m.Phase == pending {
 		s.agent.metrics.wakes.Inc()
 	}

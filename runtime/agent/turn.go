@@ -129,7 +129,7 @@ func (s *supervisor) sleepAgain() {
 		return
 	}
 	if _, closed := s.agent.cfg.Gate.TryClose(s.ref, 0); closed {
-		s.handle(onIdle, "")
+		s.handleBecause(onIdle, motive{why: "it has tried the revision for a rollout"})
 	}
 }
 
