@@ -23,3 +23,23 @@ type Record struct {
 	Actor string `json:"actor,omitempty"`
 	Text  string `json:"text,omitempty"`
 }
+
+// How many records an answer has, unless the query says otherwise, and at most.
+const (
+	DefaultRecordLimit = 200
+	MaxRecordLimit     = 10_000
+)
+
+// RecordQuery selects records. Zero fields don't restrict.
+type RecordQuery struct {
+	Service string `json:"service,omitempty"`
+	ID      string `json:"id,omitempty"`
+	Route   string `json:"route,omitempty"`
+	// Node is the name of a server. It also selects the moves away from that server.
+	Node string `json:"node,omitempty"`
+	// Since is the time of the first record that may match. Until is the first time that does not.
+	Since time.Time `json:"since,omitzero"`
+	Until time.Time `json:"until,omitzero"`
+	// Limit keeps the newest that many records; 0 means DefaultRecordLimit.
+	Limit int `json:"limit,omitempty"`
+}

@@ -15,15 +15,24 @@ import (
 )
 
 func (a *app) historyCommand() *cobra.Command {
-	return &cobra.Command{
-		Use: "history [SERVICE]", Short: "Show a service's revisions and what became of them",
-		Long: `Shows one timeline of a service's revisions and of the decisions about them,
-oldest first. It ends with the revisions that 'ten rollback' can bring back.
-Revision numbers have gaps, because they count all changes in the cluster.
+	var records recordFlags
+	cmd := &cobra.Command{
+		Use: "history [SERVICE | SERVICE:ID]", Short: "Show a service's revisions, or what happened and why",
+		Long: `With SERVICE:ID or a flag, shows what happened, why and by whom, oldest first:
+starts, crashes, wakes, moves, changes, and servers that came and went. The
+records come from all servers. An instance that was removed keeps its records.
+
+Otherwise shows one timeline of a service's revisions and of the decisions about
+them. It ends with the revisions that 'ten rollback' can bring back. Revision
+numbers have gaps, because they count all changes in the cluster.
 
 ` + defaultService,
-		Example: "  ten history notes", Args: between(0, 1), ValidArgsFunction: complete(1, a.serviceNames),
+		Example: "  ten history notes\n  ten history notes:alice\n  ten history --all --since 12h\n  ten history --node web2",
+		Args:    between(0, 1), ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if records.wanted(cmd, args) {
+				return a.showRecords(cmd, args, &records)
+			}
 			name, err := a.chooseService(cmd, args, (*client.Client).Services, "there is no service")
 			if err != nil {
 				return err
@@ -35,9 +44,13 @@ Revision numbers have gaps, because they count all changes in the cluster.
 			if a.json {
 				return a.printJSON(h)
 			}
-			return cmp.Or(a.printTable(a.timeline(h.Entries)), a.printf("\n"), a.printTable(revisionTable(h.Revisions)))
+			err = cmp.Or(a.printTable(a.timeline(h.Entries)), a.printf("\n"), a.printTable(revisionTable(h.Revisions)))
+			a.note("'ten history %[1]s --all' shows who changed it, and its instances; 'ten history %[1]s:ID' one of them", cleanText(name))
+			return err
 		},
 	}
+	records.add(a, cmd)
+	return cmd
 }
 
 func (a *app) timeline(entries []api.HistoryEntry) *table {

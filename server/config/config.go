@@ -38,6 +38,12 @@ const (
 	fileName            = "tenement.toml"
 )
 
+// The default bounds of a server's history.
+const (
+	DefaultHistoryMaxAge  = api.Duration(30 * 24 * time.Hour)
+	DefaultHistoryMaxSize = 64 * api.MiB
+)
+
 // Config is the whole configuration of a server.
 type Config struct {
 	File    string `json:"file,omitempty"` // absolute; empty: there was none
@@ -72,6 +78,8 @@ type Config struct {
 
 	MaxConcurrentStarts int          `json:"max_concurrent_starts"` // 0: by the number of cores
 	MaxConnections      int          `json:"max_connections"`       // 0: by memory and the limit on open files
+	HistoryMaxAge       api.Duration `json:"history_max_age"`
+	HistoryMaxSize      api.Size     `json:"history_max_size"`
 	LogMaxAge           api.Duration `json:"log_max_age"`
 	LogMaxSize          api.Size     `json:"log_max_size"`
 	StoreMaxSize        api.Size     `json:"store_max_size"`
@@ -343,6 +351,7 @@ func newLoader(o Options) *loader {
 	l.cfg = &Config{
 		Port: DefaultPort, Domain: DefaultDomain, DataDir: l.defaultDataDir(),
 		LogMaxAge: DefaultLogMaxAge, LogMaxSize: DefaultLogMaxSize, StoreMaxSize: DefaultStoreMaxSize,
+		HistoryMaxAge: DefaultHistoryMaxAge, HistoryMaxSize: DefaultHistoryMaxSize,
 		Cluster: Cluster{
 			PeerPort: DefaultPeerPort, GossipPort: DefaultGossipPort, Vote: true,
 			MemoryOvercommit: DefaultOvercommit, CPUOvercommit: DefaultOvercommit,

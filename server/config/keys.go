@@ -80,6 +80,9 @@ var settingKeys = append([]key[Config]{
 	duration("log_max_age", "seconds that the output of instances is kept", time.Second, time.Second,
 		func(c *Config) *api.Duration { return &c.LogMaxAge }),
 	size("log_max_size", "room for the output of instances; the oldest goes first", api.MiB, func(c *Config) *api.Size { return &c.LogMaxSize }),
+	duration("history_max_age", "seconds that the records of 'ten history' are kept", time.Second, time.Second,
+		func(c *Config) *api.Duration { return &c.HistoryMaxAge }),
+	size("history_max_size", "room for those records; the oldest go first", api.MiB, func(c *Config) *api.Size { return &c.HistoryMaxSize }),
 	size("store_max_size", "room for pushed bundles, compressed; a push beyond it is refused", api.MiB, func(c *Config) *api.Size { return &c.StoreMaxSize }),
 }, tlsKeys...)
 

@@ -303,6 +303,9 @@ func (s *Server) audit(e *endpoint, c *call, err error) {
 		result = string(toError(err).Code)
 	}
 	s.logAudit(c, e.name, result)
+	if err == nil {
+		s.recordAction(e, c)
+	}
 }
 
 // The results in the audit log that are no error's code.

@@ -38,6 +38,9 @@ func (c *Config) setStandIns() {
 	if c.CA == nil {
 		c.CA = func() []byte { return nil }
 	}
+	if c.History == nil {
+		c.History = noHistory{}
+	}
 	if c.Jobs == nil {
 		c.Jobs = noJobs{}
 	}

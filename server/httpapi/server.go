@@ -128,6 +128,7 @@ type Config struct {
 	Bundles Bundles
 	Backups Backups
 	Logs    Logs
+	History History
 	Members Members
 	// Consistent returns a view that holds everything that was acknowledged by any node
 	// before the call.

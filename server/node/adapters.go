@@ -187,12 +187,12 @@ func (g gate) TryClose(ref api.Ref, idle time.Duration) (wait time.Duration, clo
 
 // asNode makes this node the actor of a context's writes.
 func asNode(ctx context.Context, node *consensus.Node) context.Context {
-	return consensus.WithActor(ctx, consensus.Actor{Node: node.ID()})
+	return consensus.WithActor(ctx, consensus.Actor{Node: node.ID(), Name: actorName(ctx)})
 }
 
 // asCaller makes the sender of an API request the actor of a context's writes.
 func (n *Node) asCaller(ctx context.Context, p auth.Principal) context.Context {
-	actor := consensus.Actor{TokenID: p.TokenID, Role: p.Role, Tenant: p.Tenant}
+	actor := consensus.Actor{TokenID: p.TokenID, Role: p.Role, Tenant: p.Tenant, Name: n.nameOf(p)}
 	if p.Local {
 		actor.Node = n.consensus.ID()
 	}

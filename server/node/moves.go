@@ -105,6 +105,7 @@ func (m *mover) Place(ctx context.Context, ref api.Ref, to string) (uint64, erro
 	if err != nil {
 		return 0, err
 	}
+	p.Why = "somebody asked for the move"
 	return p.Generation, m.n.consensus.Place(ctx, []state.Placement{p})
 }
 

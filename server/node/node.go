@@ -36,6 +36,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/bundles"
 	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
+	"github.com/tenement-fleet/tenement/server/history"
 	"github.com/tenement-fleet/tenement/server/httpapi"
 	"github.com/tenement-fleet/tenement/server/machine"
 	"github.com/tenement-fleet/tenement/server/peering"
@@ -107,6 +108,7 @@ type Node struct {
 	sizes     sizes
 
 	certificates *certificates.Keeper
+	history      *history.Store
 
 	leaving atomic.Bool     // set before the others are told
 	life    context.Context // see Done
@@ -130,7 +132,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	}()
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
-		n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates,
+		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates,
 		n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
 	} {
 		if err := step(ctx, opts); err != nil {
@@ -207,7 +209,7 @@ func (n *Node) openStores(ctx context.Context, opts Config) error {
 			Node: n.describe(opts), Fatal: opts.Fatal,
 			Transport: n.peers.Port.RaftTransport(), Join: join,
 			Forward: n.peers.Writes.Forward, ReadIndex: n.peers.Client.ReadIndex, Authorize: n.authorize,
-			LeaseTTL: leaseEnd, Export: n.exportState, Import: n.importState,
+			LeaseTTL: leaseEnd, Export: n.exportState, Import: n.importState, Applied: n.history.Applied,
 		})
 	})
 	wg.Wait()
@@ -286,7 +288,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
 		Data:    n.dataSources(),
 		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
-		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await,
+		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await, Record: n.record, ActorOf: actorName,
 		MaxStarts: n.cfg.MaxConcurrentStarts, Now: opts.Now, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
@@ -340,7 +342,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	trusted := n.cfg.TrustedNetworks()
 	n.api, err = httpapi.New(httpapi.Config{ //nolint:contextcheck // each request has its own
 		NodeID: n.consensus.ID(), Version: opts.Version, Cluster: c, Backups: n.backups, Certificates: n.certificates,
-		Runtime: all, Storage: withAges{all, n.backups, n.now}, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
+		Runtime: all, Storage: withAges{all, n.backups, n.now}, History: allHistory{n}, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
 		Registry: n.registry, MetricsPublic: n.cfg.MetricsPublic, Upgrade: opts.Upgrade, Logger: n.log, Now: opts.Now,
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting,
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
@@ -361,7 +363,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	}
 	n.shutdowns = leader.NewShutdowns(n.majorityWithout, n.now)
 	n.calls.Here = peering.Config{
-		Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates,
+		History: allHistory{n}, Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates,
 		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
 	}

@@ -44,7 +44,7 @@ func (r requests) Wake(ctx context.Context, ref api.Ref) error {
 		if id != r.node.ID() {
 			return awaitRemote(ctx, r.node, r.router, ref)
 		}
-		err = r.agent.Wake(ctx, ref)
+		err = r.agent.Wake(agent.Because(ctx, "a request came"), ref)
 		if in, ok := r.node.View().Instance(ref); err == nil || !ok || in.Node == id {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent"
 )
 
 const (
@@ -24,7 +25,7 @@ func (n *Node) retryFailed(ctx context.Context) {
 			return
 		}
 		for _, ref := range n.dueAgain() {
-			wait, cancel := context.WithTimeout(ctx, retryWait)
+			wait, cancel := context.WithTimeout(agent.Because(ctx, "its restart_window has passed since it failed"), retryWait)
 			_ = n.agent.Wake(wait, ref) // ps and health show the outcome
 			cancel()
 		}

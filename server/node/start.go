@@ -30,6 +30,7 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 		case <-run.Done():
 		}
 	})
+	n.wg.Go(func() { n.recordLeaders(run) })
 	n.wg.Go(func() { n.peers.JoinGossip(run, n.gossipAddresses) })
 	n.wg.Go(func() {
 		leader.Run(run, leader.Config{

@@ -76,6 +76,8 @@ var endpoints = []struct {
 	{"POST /rollout/answers", "{}", false},
 	{"POST /activity", "{}", false},
 	{"POST /runs/output", "{}", false},
+	{"POST /history", "{}", false},
+	{"GET /debug", "", false},
 	{"POST /logs", "{}", false},
 	{"POST /logs/stream", "{}", false},
 }

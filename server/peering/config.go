@@ -18,6 +18,7 @@ type Config struct {
 	Runtime  Runtime
 	Storage  Storage
 	Lister   Lister
+	History  History
 	Store    Store
 	Replicas Replicas
 	Moves    Moves

@@ -64,7 +64,7 @@ func (cfg *Config) mux(kinds ...access) *http.ServeMux {
 				err = cfg.authorize(r)
 			}
 			if err == nil {
-				err = row.serve(w, r, request{cfg, caller(r)})
+				err = row.serve(w, withActorName(r), request{cfg, caller(r)})
 			}
 			if err != nil {
 				WriteError(w, err)

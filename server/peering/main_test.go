@@ -114,7 +114,7 @@ type fake struct {
 func (f *fake) config() Config {
 	return Config{
 		Replicas: noReplicas{}, Commands: f, Runs: f, Meter: f, Rollouts: f, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Store: emptyStore{},
-		Node: f, Runtime: f, Moves: noMoves{}, Storage: f, Lister: f, Logs: f, Founder: f, Provider: f, Logger: slog.New(slog.DiscardHandler),
+		History: noHistory{}, Node: f, Runtime: f, Moves: noMoves{}, Storage: f, Lister: f, Logs: f, Founder: f, Provider: f, Logger: slog.New(slog.DiscardHandler),
 		Proxy: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.WriteString(w, r.Header.Get(proxy.HeaderInstance))
 		}),
