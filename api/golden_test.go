@@ -24,6 +24,7 @@ var types = []any{
 	new(api.SpawnRequest), new(api.WeightRequest), new(api.DeployRequest), new(api.RouteRequest), new(api.RouteResult),
 	new(api.TokenRequest), new(api.TokenPut), new(api.CreatedToken), new(api.Health), new(api.ClusterHealth), new(api.Storage), new(api.StorageBackup),
 	new(api.Leftover), new(api.DataAdoption), new(api.Move), new(api.StorageGC), new(api.DataSnapshot), new(api.DataSnapshotRequest),
+	new(api.Record), new(api.Records), new(api.RecordQuery),
 	new(api.Replica), new(api.Failover),
 	new(api.DataDifference), new(api.DataFile),
 	new(api.UpgradeRequest), new(api.UpgradeResult), new(api.Telemetry), new(api.TLSStatus),

@@ -118,7 +118,7 @@ func TestNeedsKnowsEveryNewField(t *testing.T) {
 			}
 			var c Command
 			l.fill(reflect.ValueOf(&c).Elem())
-			if len(l.index) == 1 && c.Remember { // goes with any operation
+			if len(l.index) == 1 && (c.Remember || c.Actor != "") { // goes with any operation
 				c.DeleteService = &DeleteService{Name: "a"}
 			}
 			if c.operation() == nil {

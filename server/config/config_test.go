@@ -80,6 +80,8 @@ backoff_max_ms = 4000.5
 max_concurrent_starts = 12
 max_connections = 5000
 log_max_age = "36h"
+history_max_age = "240h"
+history_max_size = "8MiB"
 log_max_size = "512MiB"
 [settings.tls]
 enabled = false
@@ -191,6 +193,7 @@ func TestFull(t *testing.T) {
 			Advertise: "10.0.0.9", Region: "eu", Zone: "eu-1", Provider: "acme", Labels: map[string]string{"disk": "nvme"},
 			MemoryOvercommit: 2, CPUOvercommit: 3,
 		},
+		HistoryMaxAge: api.Seconds(240 * 3600), HistoryMaxSize: 8 * api.MiB,
 		MaxConcurrentStarts: 12, MaxConnections: 5000, LogMaxAge: api.Seconds(36 * 3600), LogMaxSize: 512 * api.MiB, StoreMaxSize: DefaultStoreMaxSize,
 		Defaults: Defaults{
 			HealthInterval: api.Seconds(7), MaxRestarts: 4, RestartWindow: api.Seconds(120),
