@@ -24,6 +24,9 @@ type Record struct {
 	Text  string `json:"text,omitempty"`
 }
 
+// HeaderSilent names, in the answer of GET /api/debug, each server that has not answered.
+const HeaderSilent = "X-Tenement-Silent"
+
 // How many records an answer has, unless the query says otherwise, and at most.
 const (
 	DefaultRecordLimit = 200

@@ -21,6 +21,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
+	"github.com/tenement-fleet/tenement/server/debug"
 	"github.com/tenement-fleet/tenement/server/machine"
 	"github.com/tenement-fleet/tenement/server/node"
 )
@@ -84,6 +85,7 @@ func (o *Options) setDefaults() (err error) {
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
+	o.Logger = debug.KeepRecent(o.Logger)
 	if o.Out == nil {
 		o.Out = io.Discard
 	}

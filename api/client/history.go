@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -10,8 +12,12 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// recordsTry is more than a server waits for its turn and for the other servers.
-const recordsTry = 15 * time.Second
+// A try takes longer than a server waits for its turn and for the other servers. After it, a server
+// that hangs is passed over.
+const (
+	recordsTry = 15 * time.Second
+	debugTry   = 40 * time.Second
+)
 
 // Records returns what has happened and why, as far as the servers that answer remember it.
 func (c *Client) Records(ctx context.Context, q api.RecordQuery) (*api.Records, error) {
@@ -34,4 +40,18 @@ func (c *Client) Records(ctx context.Context, q api.RecordQuery) (*api.Records, 
 		return nil, err
 	}
 	return &out, nil
+}
+
+// Debug writes the archive of 'ten debug' to w, a .tar.gz. It returns the names of the servers that
+// have not answered.
+func (c *Client) Debug(ctx context.Context, w io.Writer) (silent []string, err error) {
+	resp, err := c.send(ctx, request{method: http.MethodGet, path: "/api/debug", again: true, tryTimeout: debugTry})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if _, err := io.Copy(w, resp.Body); err != nil {
+		return nil, fmt.Errorf("read archive: %w", err)
+	}
+	return resp.Header.Values(api.HeaderSilent), nil
 }

@@ -258,6 +258,7 @@ func (f *fakeServer) routeRest(mux *http.ServeMux) {
 			},
 		})
 	})
+	serveRecords(mux)
 	mux.HandleFunc("GET /api/jobs", func(w http.ResponseWriter, _ *http.Request) { answer(w, []api.JobStatus{}) })
 	mux.HandleFunc("GET /api/tokens", func(w http.ResponseWriter, _ *http.Request) { answer(w, f.tokens) })
 	mux.HandleFunc("DELETE /api/tokens/{id}", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })

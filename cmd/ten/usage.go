@@ -105,6 +105,8 @@ var otherWords = map[string][]string{
 	"service": {"apply", "define"},
 	"install": {"enable", "setup"},
 	"config":  {"validate", "show"},
+	"debug":   {"support", "bugreport", "diagnose"},
+	"history": {"audit", "timeline"},
 	"certs":   {"certificates", "tls", "ssl", "https", "acme"},
 
 	"ten backup":        {"now", "create", "run", "start"},

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/debug"
 )
 
 // History is what the servers remember, and what they say about themselves.
@@ -13,6 +14,8 @@ type History interface {
 	Query(ctx context.Context, q api.RecordQuery) api.Records
 	// Record keeps what the caller of a context has done.
 	Record(ctx context.Context, r api.Record)
+	// Debug asks all servers for their files.
+	Debug(ctx context.Context) []debug.Server
 }
 
 // noHistory is the History of a server that keeps none.
@@ -21,7 +24,8 @@ type noHistory struct{}
 func (noHistory) Query(context.Context, api.RecordQuery) api.Records {
 	return api.Records{Records: []api.Record{}}
 }
-func (noHistory) Record(context.Context, api.Record) {}
+func (noHistory) Record(context.Context, api.Record)   {}
+func (noHistory) Debug(context.Context) []debug.Server { return nil }
 
 const wantMoment = `a time such as "2026-03-01T22:00:00Z", or a duration before now such as "12h"`
 
@@ -37,6 +41,7 @@ func historyTable() []endpoint {
 	}
 	return []endpoint{
 		{"GET", "/api/history", tenant, "listRecords", "What has happened and why, from all servers, oldest first", params, read((*Server).listRecords)},
+		{"GET", "/api/debug", admin, "getDebug", "What somebody needs to help, from all servers and without secrets (.tar.gz)", nil, raw(mediaGzip, (*Server).serveDebug)},
 	}
 }
 

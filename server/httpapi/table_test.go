@@ -203,6 +203,7 @@ func TestTableIsComplete(t *testing.T) {
 		"GET /api/services/{name}/history", "POST /api/services/{name}/deploy", "POST /api/services/{name}/rollback",
 		"POST /api/services/{name}/rollout", "POST /api/instances/{instance}/deploy", "PATCH /api/instances/{instance}/settings",
 		"GET /api/storage", "GET /api/storage/replicas", "GET /api/storage/leftovers", "POST /api/storage/gc", "GET /api/instances/{instance}/diff",
+		"GET /api/history", "GET /api/debug",
 		"GET /api/jobs", "GET /api/runs", "POST /api/runs", "GET /api/runs/{id}", "GET /api/runs/{id}/output", "POST /api/runs/{id}/cancel",
 		"GET /api/instances/{instance}/snapshots", "POST /api/instances/{instance}/snapshots",
 		"POST /api/instances/{instance}/snapshots/{name}/restore", "DELETE /api/instances/{instance}/snapshots/{name}",
@@ -228,7 +229,7 @@ func TestTableIsComplete(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)
 	}
-	if want := []string{"listLogs", "streamLogs", "listInstances", "getInstance", "getHealth"}; !slices.Equal(tenant, want) {
+	if want := []string{"listLogs", "streamLogs", "listRecords", "listInstances", "getInstance", "getHealth"}; !slices.Equal(tenant, want) {
 		t.Errorf("open to tenants: %q, want %q", tenant, want)
 	}
 	if want := []string{

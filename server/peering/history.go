@@ -8,15 +8,15 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus"
+	"github.com/tenement-fleet/tenement/server/debug"
 	"github.com/tenement-fleet/tenement/server/history"
-	"github.com/tenement-fleet/tenement/server/httpapi"
 )
 
 // History is what this node remembers, and what it says about itself.
 type History interface {
 	Entries(ctx context.Context, q api.RecordQuery) ([]history.Entry, error)
 	// DebugFiles returns files that hold no secrets.
-	DebugFiles(ctx context.Context) []httpapi.DebugFile
+	DebugFiles(ctx context.Context) []debug.File
 }
 
 // What happened.
@@ -24,7 +24,7 @@ var (
 	QueryHistory = atNode("POST /history", nodes, func(ctx context.Context, r request, q api.RecordQuery) ([]history.Entry, error) {
 		return r.History.Entries(ctx, q)
 	})
-	DebugFiles = atNode("GET /debug", nodes, func(ctx context.Context, r request, _ Empty) ([]httpapi.DebugFile, error) {
+	DebugFiles = atNode("GET /debug", nodes, func(ctx context.Context, r request, _ Empty) ([]debug.File, error) {
 		return r.History.DebugFiles(ctx), nil
 	})
 )

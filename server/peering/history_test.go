@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/server/debug"
 	"github.com/tenement-fleet/tenement/server/history"
-	"github.com/tenement-fleet/tenement/server/httpapi"
 )
 
 type noHistory struct{}
 
 func (noHistory) Entries(context.Context, api.RecordQuery) ([]history.Entry, error) { return nil, nil }
-func (noHistory) DebugFiles(context.Context) []httpapi.DebugFile                    { return nil }
+func (noHistory) DebugFiles(context.Context) []debug.File                           { return nil }

@@ -1,0 +1,115 @@
+package servertest_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"encoding/base64"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/backup"
+	"github.com/tenement-fleet/tenement/runtime/driver"
+	"github.com/tenement-fleet/tenement/runtime/fake"
+	"github.com/tenement-fleet/tenement/server/servertest"
+)
+
+// collect returns the files of a debug archive by their paths within its directory.
+func collect(t *testing.T, n *servertest.Node) (files map[string]string, silent []string) {
+	t.Helper()
+	var b bytes.Buffer
+	silent = must(n.Client.Debug(t.Context(), &b))
+	files = map[string]string{}
+	for in := tar.NewReader(must(gzip.NewReader(&b))); ; {
+		head, err := in.Next()
+		if errors.Is(err, io.EOF) {
+			return files, silent
+		}
+		_, name, _ := strings.Cut(must(head, err).Name, "/")
+		files[name] = string(must(io.ReadAll(in)))
+	}
+}
+
+func TestDebugHoldsNoSecret(t *testing.T) {
+	t.Parallel()
+	ctx, dir := t.Context(), servertest.TempDir(t)
+	m := machine(t, func(driver.Spec) fake.Behaviour {
+		return fake.Behaviour{Output: "Error: PLANTED-output\n", ExitAfter: time.Millisecond, ExitCode: 3}
+	})
+	first := servertest.Start(t, servertest.Config{Name: "n1", Machine: m, TOML: `
+[service.app]
+command = "true --password PLANTED-argument"
+isolation = "process"
+max_restarts = 0
+health = "/up?key=PLANTED-query"
+env = { PLAIN = "PLANTED-plain", KEY = "PLANTED-secret" }
+secret_env = ["KEY"]
+[service.app.jobs.dump]
+command = "true postgres://u:PLANTED-job@db/x"
+schedule = "0 3 1 1 *"
+[service.absent]
+command = "no-such-program PLANTED-absent"
+isolation = "process"
+[instances]
+app = ["one"]
+`})
+	if in := first.Wait(ref("one"), api.StateFailed); !strings.Contains(in.Observed.Reason, "PLANTED-output") {
+		t.Fatalf("the reason quotes no output: %s", in.Observed.Reason)
+	}
+	second := servertest.Start(t, servertest.Config{Name: "n2", Machine: m, Join: []*servertest.Node{first}})
+	c := second.Client
+	must(c.ChangeSettings(ctx, ref("one"), api.SettingsChange{Env: map[string]string{"OWN": "PLANTED-own", "SEALED": "PLANTED-sealed"}, SecretEnv: []string{"SEALED"}}))
+	must(c.PutRoute(ctx, &api.Route{
+		Name: "shop", Hosts: []string{"shop.test"}, Backends: []api.Backend{{Service: "app"}},
+		Guard: &api.Guard{Users: []api.GuardUser{{Name: "ann", Password: "PLANTED-password"}}},
+	}, nil))
+	key := must(backup.NewKey())
+	must(c.PutBackupPlan(ctx, &api.BackupPlan{To: filepath.Join(dir, "backups"), Secrets: api.BackupSecrets{Key: key}}, nil))
+	token := must(c.CreateToken(ctx, api.TokenRequest{}))
+	_, sum, _ := api.ParseSecret(token.Secret)
+	secrets := []string{
+		"PLANTED", "$2a$", key, token.Secret[len(token.Secret)-43:], base64.StdEncoding.EncodeToString(sum[:]),
+		must(c.CreateJoinToken(ctx, api.JoinTokenRequest{})).Text,
+		strings.TrimSpace(string(must(os.ReadFile(filepath.Join(first.DataDir, ".ten", "secret"))))),
+	}
+	catchUp(t, first, second)
+
+	files, silent := collect(t, second)
+	for name, text := range files {
+		for _, secret := range secrets {
+			if at := strings.Index(text, secret); at >= 0 {
+				t.Errorf("%s holds a secret: %s", name, text[max(0, at-200):at+len(secret)])
+			}
+		}
+		if name != "README.txt" && !strings.Contains(files["README.txt"], name) {
+			t.Errorf("the README does not list %s", name)
+		}
+	}
+	for name, want := range map[string]string{
+		"cluster/health.json": "ended with exit code 3", "cluster/history.json": "secret variable SEALED set", "cluster/services.json": `"PLAIN":"[hidden]"`,
+		"cluster/instances.json": `"OWN":"[hidden]"`, "cluster/routes.json": "shop.test", "cluster/backup.json": "backups", "cluster/cluster.json": `"version": "test"`,
+		"servers/n1/config.json": `"node_name": "n1"`, "servers/n1/log.jsonl": "instance failed", "servers/n2/log.jsonl": "putRoute",
+		"servers/n1/metrics.txt": "tenement_cluster_unwell", "servers/n1/goroutines.txt": "raft", "servers/n1/machine.txt": "MemTotal",
+	} {
+		if !strings.Contains(files[name], want) {
+			t.Errorf("%s lacks %q:\n%.1000s", name, want, files[name])
+		}
+	}
+	if len(silent) > 0 || strings.Contains(files["README.txt"], "not included") {
+		t.Errorf("silent %v, and\n%s", silent, files["README.txt"])
+	}
+
+	first.Stop() // the only voter
+	files, silent = collect(t, second)
+	if !slices.Equal(silent, []string{"n1"}) || !strings.Contains(files["README.txt"], "n1  DID NOT ANSWER") ||
+		!strings.Contains(files["cluster/instances.json"], `"one"`) || files["servers/n2/log.jsonl"] == "" {
+		t.Errorf("without a leader: silent %v, and\n%s", silent, files["README.txt"])
+	}
+}
