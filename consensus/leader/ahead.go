@@ -59,6 +59,8 @@ func (c *copiesAhead) filter(ctx context.Context, v patientView, plan []state.Pl
 		ready = append(ready, p)
 		if *copied && one.Node != p.Node && redirected == nil { // the node with the copy beats a better one
 			if there, err := schedule.Move(v, i, one.Node); err == nil {
+				from, _ := v.Node(i.Node) // Move has found it
+				there.Why = from.Name + " is draining: a copy of its data is there"
 				redirected = append(redirected, there)
 			}
 		}

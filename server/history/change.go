@@ -24,7 +24,7 @@ func (s *Store) Applied(c state.Change) {
 	if c.After.Index() <= seen.Index && !at.After(seen.Time) {
 		return
 	}
-	t := teller{Change: c, actor: actorOf(c)}
+	t := teller{Change: c, actor: plain(actorOf(c))}
 	t.tell()
 	if len(t.told) == 0 {
 		return
@@ -87,7 +87,7 @@ func nodeName(c state.Change, id string) string {
 
 // say adds a record. About tells it from the change's other records of that kind.
 func (t *teller) say(c class, about string, r api.Record) *Entry {
-	r.At, r.Actor = t.Command.Time, t.actor
+	r.At, r.Actor, r.Text = t.Command.Time, t.actor, plain(r.Text)
 	key := fmt.Sprintf("%d %d %s %s", t.After.Index(), r.At.UnixMilli(), r.Kind, about)
 	t.told = append(t.told, classed{c, Entry{Record: r, Key: key}})
 	return &t.told[len(t.told)-1].Entry
@@ -158,6 +158,12 @@ func (t *teller) command() {
 		about(api.Ref{}, "changed", "the cluster's setting "+c.PutSealed.Name)
 	case c.DeleteSealed != nil && t.actor != "":
 		about(api.Ref{}, "removed", "the cluster's setting "+c.DeleteSealed.Name)
+	case c.StartRun != nil && t.actor != "":
+		r, what := &c.StartRun.Request, "a command"
+		if r.Job != "" {
+			what = "job " + r.Job
+		}
+		about(api.Ref{Service: r.Service, ID: r.Instance}, "exec", what+" is to run")
 	case c.ReportRun != nil:
 		t.run(c.ReportRun.ID)
 	}

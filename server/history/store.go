@@ -115,6 +115,7 @@ func (s *Store) Close() {
 
 // Add keeps a record that no command of the cluster tells of. It never waits for the disk.
 func (s *Store) Add(e Entry) {
+	e.Actor, e.Text = plain(e.Actor), plain(e.Text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.add(s.classOf(&e.Record), e)
@@ -146,7 +147,7 @@ func (s *Store) add(c class, e Entry) {
 		s.dropped[c]++
 		return
 	}
-	e.At, e.Actor, e.Text = e.At.UTC(), plain(e.Actor), plain(e.Text)
+	e.At = e.At.UTC()
 	s.waiting[c] = append(s.waiting[c], e)
 	select {
 	case s.kick <- struct{}{}:

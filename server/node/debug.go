@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/common/expfmt"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/transport"
 	"github.com/tenement-fleet/tenement/server/debug"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
@@ -30,7 +31,9 @@ func (h allHistory) Debug(ctx context.Context) (all []debug.Server) {
 		all = append(all, debug.Server{Name: name, Files: files})
 	}
 	for name, err := range silent {
-		if peering.TooOld(err) {
+		if unreached, ok := errors.AsType[*transport.Error](err); ok {
+			err = unreached // without the URL of the call
+		} else if peering.TooOld(err) {
 			err = errors.New("its version of ten has no 'ten debug'")
 		}
 		all = append(all, debug.Server{Name: name, Err: err})

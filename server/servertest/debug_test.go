@@ -21,19 +21,19 @@ import (
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
-// collect returns the files of a debug archive by their paths within its directory.
-func collect(t *testing.T, n *servertest.Node) (files map[string]string, silent []string) {
+// debugArchive returns the files of a debug archive by their paths within its directory.
+func debugArchive(t *testing.T, n *servertest.Node) (files map[string]string, silent []string) {
 	t.Helper()
 	var b bytes.Buffer
-	silent = must(n.Client.Debug(t.Context(), &b))
+	silent = surely(n.Client.Debug(t.Context(), &b))
 	files = map[string]string{}
-	for in := tar.NewReader(must(gzip.NewReader(&b))); ; {
+	for in := tar.NewReader(surely(gzip.NewReader(&b))); ; {
 		head, err := in.Next()
 		if errors.Is(err, io.EOF) {
 			return files, silent
 		}
-		_, name, _ := strings.Cut(must(head, err).Name, "/")
-		files[name] = string(must(io.ReadAll(in)))
+		_, name, _ := strings.Cut(surely(head, err).Name, "/")
+		files[name] = string(surely(io.ReadAll(in)))
 	}
 }
 
@@ -65,23 +65,23 @@ app = ["one"]
 	}
 	second := servertest.Start(t, servertest.Config{Name: "n2", Machine: m, Join: []*servertest.Node{first}})
 	c := second.Client
-	must(c.ChangeSettings(ctx, ref("one"), api.SettingsChange{Env: map[string]string{"OWN": "PLANTED-own", "SEALED": "PLANTED-sealed"}, SecretEnv: []string{"SEALED"}}))
-	must(c.PutRoute(ctx, &api.Route{
+	surely(c.ChangeSettings(ctx, ref("one"), api.SettingsChange{Env: map[string]string{"OWN": "PLANTED-own", "SEALED": "PLANTED-sealed"}, SecretEnv: []string{"SEALED"}}))
+	surely(c.PutRoute(ctx, &api.Route{
 		Name: "shop", Hosts: []string{"shop.test"}, Backends: []api.Backend{{Service: "app"}},
 		Guard: &api.Guard{Users: []api.GuardUser{{Name: "ann", Password: "PLANTED-password"}}},
 	}, nil))
-	key := must(backup.NewKey())
-	must(c.PutBackupPlan(ctx, &api.BackupPlan{To: filepath.Join(dir, "backups"), Secrets: api.BackupSecrets{Key: key}}, nil))
-	token := must(c.CreateToken(ctx, api.TokenRequest{}))
+	key := surely(backup.NewKey())
+	surely(c.PutBackupPlan(ctx, &api.BackupPlan{To: filepath.Join(dir, "backups"), Secrets: api.BackupSecrets{Key: key}}, nil))
+	token := surely(c.CreateToken(ctx, api.TokenRequest{}))
 	_, sum, _ := api.ParseSecret(token.Secret)
 	secrets := []string{
 		"PLANTED", "$2a$", key, token.Secret[len(token.Secret)-43:], base64.StdEncoding.EncodeToString(sum[:]),
-		must(c.CreateJoinToken(ctx, api.JoinTokenRequest{})).Text,
-		strings.TrimSpace(string(must(os.ReadFile(filepath.Join(first.DataDir, ".ten", "secret"))))),
+		surely(c.CreateJoinToken(ctx, api.JoinTokenRequest{})).Text,
+		strings.TrimSpace(string(surely(os.ReadFile(filepath.Join(first.DataDir, ".ten", "secret"))))),
 	}
 	catchUp(t, first, second)
 
-	files, silent := collect(t, second)
+	files, silent := debugArchive(t, second)
 	for name, text := range files {
 		for _, secret := range secrets {
 			if at := strings.Index(text, secret); at >= 0 {
@@ -107,7 +107,7 @@ app = ["one"]
 	}
 
 	first.Stop() // the only voter
-	files, silent = collect(t, second)
+	files, silent = debugArchive(t, second)
 	if !slices.Equal(silent, []string{"n1"}) || !strings.Contains(files["README.txt"], "n1  DID NOT ANSWER") ||
 		!strings.Contains(files["cluster/instances.json"], `"one"`) || files["servers/n2/log.jsonl"] == "" {
 		t.Errorf("without a leader: silent %v, and\n%s", silent, files["README.txt"])

@@ -15,18 +15,18 @@ import (
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
-func must[T any](v T, err error) T {
+func surely[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
 	}
 	return v
 }
 
-// withToken returns a client that presents a new token at a node's HTTP port.
-func withToken(t *testing.T, n *servertest.Node, r api.TokenRequest) (*client.Client, *api.CreatedToken) {
+// recordsClient returns a client that presents a new token at a node's HTTP port.
+func recordsClient(t *testing.T, n *servertest.Node, r api.TokenRequest) (*client.Client, *api.CreatedToken) {
 	t.Helper()
-	token := must(n.Client.CreateToken(t.Context(), r))
-	c := must(client.New(client.Config{Endpoints: []string{"http://" + must(n.Client.Node(t.Context())).HTTPAddress}, Token: token.Secret}))
+	token := surely(n.Client.CreateToken(t.Context(), r))
+	c := surely(client.New(client.Config{Endpoints: []string{"http://" + surely(n.Client.Node(t.Context())).HTTPAddress}, Token: token.Secret}))
 	t.Cleanup(c.Close)
 	return c, token
 }
@@ -63,13 +63,13 @@ func TestHistoryOfALife(t *testing.T) {
 	cfg := servertest.Config{Name: "n1", DataDir: servertest.TempDir(t), TOML: app("max_restarts = 0", `"one", "two"`)}
 	n := servertest.Start(t, cfg)
 	n.Wait(one, api.StateRunning)
-	admin, token := withToken(t, n, api.TokenRequest{Description: "deploy bot"})
+	admin, token := recordsClient(t, n, api.TokenRequest{Description: "deploy bot"})
 	bot := "deploy bot (token " + token.ID + ") from 127.0.0.1"
-	must(admin.SetWeight(ctx, one, 30))
+	surely(admin.SetWeight(ctx, one, 30))
 	n.Machine.Crash(one, driver.Exit{Known: true, Code: 3})
 	n.Wait(one, api.StateFailed)
-	must(admin.Restart(ctx, one))
-	must(admin.PutInstance(ctx, &api.Instance{Service: "app", ID: "one", Desired: api.DesiredAsleep, Weight: new(30)}, nil))
+	surely(admin.Restart(ctx, one))
+	surely(admin.PutInstance(ctx, &api.Instance{Service: "app", ID: "one", Desired: api.DesiredAsleep, Weight: new(30)}, nil))
 	n.Wait(one, api.StateAsleep)
 	n.Want("one.app.localhost", "/", "")
 	q := api.RecordQuery{Service: "app", ID: "one"}
@@ -80,7 +80,7 @@ func TestHistoryOfALife(t *testing.T) {
 	}
 	before, _ := awaitRecords(t, admin, q, life...)
 
-	tenant, _ := withToken(t, n, api.TokenRequest{Tenant: "one"})
+	tenant, _ := recordsClient(t, n, api.TokenRequest{Tenant: "one"})
 	own, _ := awaitRecords(t, tenant, api.RecordQuery{}, "changed: weight from 100 to 30; by an administrator")
 	if text := strings.Join(own, "\n"); len(own) != len(before) || strings.Contains(text, token.ID) || strings.Contains(text, "127.0.0.1") {
 		t.Errorf("the tenant reads\n%s", text)
@@ -102,20 +102,20 @@ func TestHistoryOfALife(t *testing.T) {
 func TestHistoryOutlivesAServer(t *testing.T) {
 	t.Parallel()
 	ctx, nodes := t.Context(), servertest.Cluster(t, 3, servertest.Config{})
-	must(nodes[0].Client.PutService(ctx, &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, StoragePersist: new(false)}, nil))
+	surely(nodes[0].Client.PutService(ctx, &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, StoragePersist: new(false)}, nil))
 	in := &api.Instance{Service: "app", ID: "one", Pin: nodes[2].ID}
-	must(nodes[0].Client.PutInstance(ctx, in, nil))
+	surely(nodes[0].Client.PutInstance(ctx, in, nil))
 	nodes[0].Wait(in.Ref(), api.StateRunning)
-	admin, token := withToken(t, nodes[1], api.TokenRequest{Description: "ann"})
+	admin, token := recordsClient(t, nodes[1], api.TokenRequest{Description: "ann"})
 	ann := "; by ann (token " + token.ID
-	must(admin.Restart(ctx, in.Ref()))
+	surely(admin.Restart(ctx, in.Ref()))
 	q := api.RecordQuery{ID: "one"}
 	awaitRecords(t, admin, q, "started: a restart was asked for"+ann)
 
 	in.Pin, in.Weight = "", new(7)
-	must(nodes[2].Client.PutInstance(ctx, in, nil))
+	surely(nodes[2].Client.PutInstance(ctx, in, nil))
 	nodes[2].Stop()
-	must(admin.SetEligibility(ctx, "n3", api.EligibilityDraining, nil))
+	surely(admin.SetEligibility(ctx, "n3", api.EligibilityDraining, nil))
 	want := []string{"created", "changed: weight from 100 to 7, pin from n3 to none; by local uid", "moved: from n3 to n"}
 	lines, silent := awaitRecords(t, admin, q, want...)
 	if text := strings.Join(lines, "\n"); strings.Count(text, "weight from") != 1 || !strings.Contains(text, ": n3 has left: ") || !slices.Equal(silent, []string{"n3"}) {
@@ -123,7 +123,7 @@ func TestHistoryOutlivesAServer(t *testing.T) {
 	}
 	awaitRecords(t, admin, api.RecordQuery{Node: "n3"}, "joined", "left", "draining: n3 is draining, and was eligible"+ann, "moved")
 
-	must(admin.PutService(ctx, &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, StoragePersist: new(false), MaxInstances: 5}, nil))
+	surely(admin.PutService(ctx, &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, StoragePersist: new(false), MaxInstances: 5}, nil))
 	if err := admin.DeleteService(ctx, "app", nil); err != nil {
 		t.Fatal(err)
 	}
