@@ -80,6 +80,8 @@ var endpoints = []struct {
 	{"POST /usage", "{}", false},
 	{"POST /usage/series", "{}", false},
 	{"POST /runs/output", "{}", false},
+	{"POST /history", "{}", false},
+	{"GET /debug", "", false},
 	{"POST /logs", "{}", false},
 	{"POST /logs/stream", "{}", false},
 }

@@ -19,6 +19,7 @@ type Config struct {
 	Storage  Storage
 	Lister   Lister
 	Metrics  Metrics
+	History  History
 	Store    Store
 	Replicas Replicas
 	Moves    Moves
