@@ -105,12 +105,12 @@ func (c *call) await(target *route.Target) error {
 			cause: fmt.Errorf("instance %s is desired to be stopped", target.Ref()),
 		}
 	}
-	c.woken = true
 	limit := time.Until(c.holdLimit())
 	if target.Here() {
 		limit += target.MigrationTime()
 	}
-	err := c.p.wakes.Wait(c.r.Context(), target.Ref(), limit)
+	err := c.awaitObserved(target, limit)
+	c.woken = true
 	switch {
 	case err == nil:
 		return nil

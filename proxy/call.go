@@ -14,6 +14,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
+	"github.com/tenement-fleet/tenement/proxy/visit"
 )
 
 // The bounds of retries.
@@ -36,6 +37,7 @@ type call struct {
 	metrics *serviceMetrics
 	id      string // X-Request-Id
 	began   time.Time
+	visit   *visit.Visit // nil unless the request is logged or traced
 
 	target *route.Target // the one instance that the host names; nil for weighted traffic
 
@@ -85,6 +87,10 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m route.Match, p
 	c.classify()
 	c.metrics.inFlight.Inc()
 	defer func() { c.metrics.inFlight.Dec() }()
+	if p.observer != nil {
+		c.observe(m)
+		return
+	}
 	err := c.prepare(m)
 	if err == nil {
 		err = c.run()
@@ -212,6 +218,9 @@ func (c *call) attempt(target *route.Target, backend *route.Backend) error {
 		deadline, c.passedTo = c.peerDeadline(), target.Ref()
 	} else {
 		deadline = time.Now().Add(c.spec.RequestTimeout.Std())
+	}
+	if c.visit != nil {
+		c.noteAttempt()
 	}
 	if c.grpc {
 		return c.exchangeHTTP2(pool)

@@ -170,6 +170,9 @@ func (c *call) answered(status int) {
 	c.status = status
 	took := c.p.now().Sub(c.began)
 	c.metrics.observe(took, c.woken)
+	if c.visit != nil {
+		c.visit.FirstByte = c.began.Add(took)
+	}
 	if !c.passOn {
 		c.claimed.CountServed(took)
 		c.backend.Count(status >= http.StatusInternalServerError)

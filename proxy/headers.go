@@ -105,6 +105,9 @@ func (c *call) eachTrace(yield func(key, value string)) {
 	if c.passOn && localhost.Request(c.r) {
 		yield(headerLocal, "1")
 	}
+	if c.passOn && c.traced() {
+		yield(headerTraced, "1")
+	}
 }
 
 // trace returns the origin of the request. For a request from a peer, that node has found it out.

@@ -19,6 +19,7 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/guard"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
+	"github.com/tenement-fleet/tenement/proxy/visit"
 	"github.com/tenement-fleet/tenement/proxy/wake"
 )
 
@@ -74,6 +75,8 @@ type Config struct {
 	Upstream upstream.Config
 	// Peers reaches the other nodes; nil while there are none.
 	Peers Peers
+	// Observer looks at finished requests; nil if nobody does. See also [Proxy.Logged].
+	Observer *visit.Observer
 }
 
 // Proxy is the handler of a node's public port.
@@ -100,6 +103,9 @@ type Proxy struct {
 	noPeerWakes atomic.Bool // see RefusePeerWakes
 
 	pauseLimit time.Duration
+
+	observer  *visit.Observer
+	observing atomic.Int64 // requests whose end the observer has yet to see
 
 	ctx    context.Context // ends with the proxy, and ends the tunnels
 	cancel context.CancelFunc
@@ -129,7 +135,7 @@ func New(cfg Config) (*Proxy, error) {
 		router: cfg.Router, local: cfg.Local, log: cfg.Logger, now: cfg.Now,
 		logLimit: rate.NewLimiter(logRate, logBurst),
 		trusted:  cfg.TrustedProxies, allowance: cfg.QueueAllowance,
-		upstream: cfg.Upstream, peers: cfg.Peers,
+		upstream: cfg.Upstream, peers: cfg.Peers, observer: cfg.Observer,
 		pauseLimit: cfg.PauseLimit,
 		passwords:  guard.NewChecker(password.Matches),
 		pauses:     wake.New(wake.Config{Start: resumed(cfg.Router), PerInstance: cfg.QueuePerInstance, Total: cfg.QueueTotal}),

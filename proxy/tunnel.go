@@ -39,8 +39,12 @@ func (c *call) tunnel(conn *upstream.Conn, resp *upstream.Response) error {
 	if err == nil && len(sent) > 0 {
 		_, err = backend.Write(sent)
 	}
+	toClient := int64(len(early))
 	if err == nil {
-		join(client, backend)
+		toClient += join(client, backend)
+	}
+	if c.visit != nil {
+		c.visit.Bytes = toClient
 	}
 	conn.Abort()
 	return nil
@@ -60,26 +64,28 @@ func appendResponseHead(b []byte, h http.Header) []byte {
 	return append(b, "\r\n"...)
 }
 
-// join copies both ways until both ends are done, or one breaks.
-func join(a, b net.Conn) {
+// join copies both ways until both ends are done, or one breaks. It returns the bytes that a was sent.
+func join(a, b net.Conn) (toA int64) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		pipe(a, b)
+		toA = pipe(a, b)
 	}()
 	pipe(b, a)
 	<-done
+	return toA
 }
 
 // pipe copies from src to dst. It passes on an orderly end and leaves the other direction open. Any
 // error ends both.
-func pipe(dst, src net.Conn) {
-	_, err := io.Copy(dst, src)
+func pipe(dst, src net.Conn) int64 {
+	n, err := io.Copy(dst, src)
 	if half, ok := dst.(interface{ CloseWrite() error }); ok && err == nil {
 		if half.CloseWrite() == nil {
-			return
+			return n
 		}
 	}
 	_ = dst.Close() // one end is broken already
 	_ = src.Close()
+	return n
 }

@@ -117,6 +117,9 @@ type Config struct {
 	// AwaitReplica waits, for a bounded time, until the replicas of an instance have its present data. It
 	// may be nil.
 	AwaitReplica func(context.Context, api.Ref)
+	// StartPhase is told each phase of a start as it ends, before anybody who waits is answered. It must
+	// not block, and may be nil.
+	StartPhase func(ref api.Ref, name string, began, ended time.Time)
 	// Hidden are paths that a program with a root directory of its own does not see: DataDir and other
 	// files of ten's.
 	Hidden []string

@@ -229,6 +229,9 @@ func (s *supervisor) changePhase(from phase, now time.Time) {
 	to := s.m.Phase
 	if name, ok := startPhases[[2]phase{from, to}]; ok {
 		s.agent.metrics.phases.WithLabelValues(name).Observe(now.Sub(s.phaseBegan).Seconds())
+		if tell := s.agent.cfg.StartPhase; tell != nil {
+			tell(s.ref, name, s.phaseBegan, now)
+		}
 	}
 	s.cancelPhase()
 	s.beginPhase()

@@ -76,6 +76,9 @@ type Config struct {
 	LogMaxSize          api.Size     `json:"log_max_size"`
 	StoreMaxSize        api.Size     `json:"store_max_size"`
 
+	AccessLog AccessLog `json:"access_log"`
+	Traces    Traces    `json:"traces"`
+
 	Cluster Cluster `json:"cluster"`
 	Backup  Backup  `json:"backup,omitzero"`
 
@@ -254,6 +257,8 @@ func (l *loader) load() (*Config, error) {
 	l.declareConfigured()
 	l.readRouting()
 	l.readBackup()
+	l.readTraces()
+	l.checkAccessLog()
 	l.checkSockets()
 	l.checkFixedPorts()
 	l.cfg.Warnings = l.warnings()
@@ -343,6 +348,7 @@ func newLoader(o Options) *loader {
 	l.cfg = &Config{
 		Port: DefaultPort, Domain: DefaultDomain, DataDir: l.defaultDataDir(),
 		LogMaxAge: DefaultLogMaxAge, LogMaxSize: DefaultLogMaxSize, StoreMaxSize: DefaultStoreMaxSize,
+		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		Cluster: Cluster{
 			PeerPort: DefaultPeerPort, GossipPort: DefaultGossipPort, Vote: true,
 			MemoryOvercommit: DefaultOvercommit, CPUOvercommit: DefaultOvercommit,
@@ -444,4 +450,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces"}

@@ -174,6 +174,7 @@ func TestFull(t *testing.T) {
 	c, dir := load(t, full)
 	persist := false
 	want := &Config{
+		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		File: filepath.Join(dir, fileName), DataDir: filepath.Join(dir, "state"),
 		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
@@ -244,6 +245,8 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.InstanceSettings, c.MetricsPublic = d.InstanceSettings, d.MetricsPublic
 	b, _ := load(t, backedUp)
 	c.Backup = b.Backup
+	tr, _ := load(t, traced)
+	c.Traces, c.AccessLog = tr.Traces, d.AccessLog
 	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
@@ -292,6 +295,7 @@ func TestRenderRoundTrip(t *testing.T) {
 		"full":     full,
 		"deployed": deployed,
 		"backup":   backedUp,
+		"traces":   traced,
 		"minimal":  "[service.a]\ncommand = \"app 'one word' --port={port}\"\n[instances]\na = [\"x\"]\n",
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -23,7 +23,8 @@ func TestDocs(t *testing.T) {
 	got := text
 	for name, section := range map[string]string{
 		"settings": settingsTable(t, settingKeys), "cluster": settingsTable(t, clusterKeys), "service": serviceTable(), "routing": keyTable(routingKeys),
-		"jobs": keyTable(jobKeys), "instance": keyTable(instanceKeys), "backup": keyTable(backupKeys),
+		"traces": strings.ReplaceAll(settingsTable(t, tracesKeys), "`"+tracesPrefix, "`"),
+		"jobs":   keyTable(jobKeys), "instance": keyTable(instanceKeys), "backup": keyTable(backupKeys),
 	} {
 		marks := regexp.MustCompile(`(?s)(<!-- table: ` + name + ` -->\n).*?(<!-- end -->)`)
 		if n := len(marks.FindAllIndex(got, -1)); n != 1 {

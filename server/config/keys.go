@@ -81,7 +81,7 @@ var settingKeys = append([]key[Config]{
 		func(c *Config) *api.Duration { return &c.LogMaxAge }),
 	size("log_max_size", "room for the output of instances; the oldest goes first", api.MiB, func(c *Config) *api.Size { return &c.LogMaxSize }),
 	size("store_max_size", "room for pushed bundles, compressed; a push beyond it is refused", api.MiB, func(c *Config) *api.Size { return &c.StoreMaxSize }),
-}, tlsKeys...)
+}, append(accessLogKeys, tlsKeys...)...)
 
 // serviceKeys are the keys of [service.NAME].
 var serviceKeys = []key[api.Service]{

@@ -70,6 +70,9 @@ instance.bob = { env = { SHARED = "sesame", OWN = "sesame", PLAN = "gold" }, sec
 
 // deployed has the keys that the full file lacks.
 var deployed = `[settings]
+access_log = "stdout"
+access_log_format = "json"
+access_log_max_size = "1MiB"
 store_max_size = "2GiB"
 metrics_public = true
 

@@ -18,6 +18,12 @@ func (c *Config) Render() []byte {
 	for _, t := range ownTables {
 		renderTable(&b, []string{t.name}, t.keys, c)
 	}
+	if c.Traces.Endpoint != "" {
+		header(&b, []string{"traces"})
+		for _, k := range tracesKeys {
+			assign(&b, strings.TrimPrefix(k.name, tracesPrefix), k.get(c))
+		}
+	}
 	for _, s := range c.Services {
 		renderTable(&b, []string{"service", s.Name}, serviceKeys, s)
 		for _, name := range sortedKeys(s.Jobs) {

@@ -288,6 +288,9 @@ func (l *loader) warnings() []string {
 	out := l.notes
 	const prefix = "TENEMENT_"
 	known := slices.Clone(otherVariables)
+	for _, k := range tracesKeys {
+		known = append(known, strings.TrimPrefix(variable(k.name), prefix))
+	}
 	for _, k := range ownKeys {
 		known = append(known, strings.TrimPrefix(variable(k.name), prefix))
 		if strings.HasPrefix(k.name, "tls.") && k.name != "tls.enabled" && !l.cfg.TLS.Enabled {

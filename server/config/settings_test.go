@@ -68,6 +68,7 @@ func TestEverySettingHasAVariable(t *testing.T) {
 		"region": "r", "zone": "z", "provider": "p", "labels": "a=1,b=2", "memory_overcommit": "5", "cpu_overcommit": "6",
 		"tls_names": "a.test,10.0.0.9", "trusted_proxies": "::1,10.0.0.0/8", "proxy_protocol": "false",
 		"tls.acme_ca_file": "/c", "tls.eab_key_file": "/e", "tls.dns_env_file": "/d", "tls.skip_check": "true",
+		"access_log": "/l", "access_log_format": "json", "access_log_max_size": "7MiB",
 		"tls.resolvers": "::1", "tls.cert_files": "/a,/b", "tls.key_files": "/k",
 	}
 	shown := map[string]string{"join": `["10.0.0.1:1", "10.0.0.2:2"]`, "labels": "map[a:1 b:2]", "tls_names": `["a.test", "10.0.0.9"]`, "trusted_proxies": `["::1/128", "10.0.0.0/8"]`}

@@ -108,6 +108,8 @@ type Node struct {
 
 	certificates *certificates.Keeper
 
+	observers observers
+
 	leaving atomic.Bool     // set before the others are told
 	life    context.Context // see Done
 	end     context.CancelCauseFunc
@@ -131,7 +133,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
 		n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates,
-		n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
+		n.openObservers, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err
@@ -286,7 +288,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
 		Data:    n.dataSources(),
 		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
-		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await,
+		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await, StartPhase: n.observers.startPhase,
 		MaxStarts: n.cfg.MaxConcurrentStarts, Now: opts.Now, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
@@ -352,7 +354,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	n.onClose(func() error { n.api.Close(); return nil })
 	ask := requests{node: n.consensus, router: n.router, pump: n.pump, agent: n.agent}
 	n.proxy, err = proxy.New(proxy.Config{
-		Router: n.router, Waker: ask, Creator: ask,
+		Router: n.router, Waker: ask, Creator: ask, Observer: n.observers.hook,
 		Local: n.api, Logger: n.log, Registerer: n.registry, Now: opts.Now, Peers: n.peers.Port,
 		TrustedProxies: trusted,
 	})
@@ -401,6 +403,7 @@ func (n *Node) Close() error {
 	if n.last != nil {
 		err = errors.Join(err, n.last())
 	}
+	n.closeObservers()
 	return err
 }
 

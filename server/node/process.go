@@ -18,7 +18,7 @@ import (
 // This file holds most of the methods that package server calls.
 
 // Proxy answers visitors and the API, by host name.
-func (n *Node) Proxy() http.Handler { return n.certificates.Handler(n.proxy) }
+func (n *Node) Proxy() http.Handler { return n.proxy.Logged(n.certificates.Handler(n.proxy)) }
 
 // API answers the HTTP API whatever the host.
 func (n *Node) API() http.Handler { return n.api }
