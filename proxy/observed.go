@@ -2,14 +2,12 @@ package proxy
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
-	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/visit"
 )
@@ -39,10 +37,11 @@ func (p *Proxy) Logged(h http.Handler) http.Handler {
 	})
 }
 
-// AwaitObserved returns when the observer has seen the end of every request, or when ctx ends. The tunnels
+// AwaitObserved returns when the observer has seen the end of every request, or after limit. The tunnels
 // that Close ends take a moment.
-func (p *Proxy) AwaitObserved(ctx context.Context) {
-	for p.observing.Load() > 0 && within.Pause(ctx, time.Millisecond) { //nolint:revive // the condition does the work
+func (p *Proxy) AwaitObserved(limit time.Duration) {
+	for end := time.Now().Add(limit); p.observing.Load() > 0 && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
 	}
 }
 

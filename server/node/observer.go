@@ -47,9 +47,7 @@ func (n *Node) openObservers(ctx context.Context, opts Config) error {
 // closeObservers passes on the last lines and spans. It takes about a third of a second at most.
 func (n *Node) closeObservers() {
 	if n.proxy != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), observedWait)
-		defer cancel()
-		n.proxy.AwaitObserved(ctx)
+		n.proxy.AwaitObserved(observedWait)
 	}
 	var wg sync.WaitGroup
 	for _, f := range n.observers.closers {
