@@ -121,6 +121,9 @@ type Config struct {
 	Record func(api.Record)
 	// ActorOf names who is behind a call; "" for nobody. It may be nil.
 	ActorOf func(context.Context) string
+	// StartPhase is told each phase of a start as it ends, before anybody who waits is answered. It must
+	// not block, and may be nil.
+	StartPhase func(ref api.Ref, name string, began, ended time.Time)
 	// Hidden are paths that a program with a root directory of its own does not see: DataDir and other
 	// files of ten's.
 	Hidden []string

@@ -84,6 +84,9 @@ type Config struct {
 	LogMaxSize          api.Size     `json:"log_max_size"`
 	StoreMaxSize        api.Size     `json:"store_max_size"`
 
+	AccessLog AccessLog `json:"access_log"`
+	Traces    Traces    `json:"traces"`
+
 	Cluster Cluster `json:"cluster"`
 	Backup  Backup  `json:"backup,omitzero"`
 
@@ -262,6 +265,8 @@ func (l *loader) load() (*Config, error) {
 	l.declareConfigured()
 	l.readRouting()
 	l.readBackup()
+	l.readTraces()
+	l.checkAccessLog()
 	l.checkSockets()
 	l.checkFixedPorts()
 	l.cfg.Warnings = l.warnings()
@@ -352,6 +357,7 @@ func newLoader(o Options) *loader {
 		Port: DefaultPort, Domain: DefaultDomain, DataDir: l.defaultDataDir(),
 		LogMaxAge: DefaultLogMaxAge, LogMaxSize: DefaultLogMaxSize, StoreMaxSize: DefaultStoreMaxSize,
 		HistoryMaxAge: DefaultHistoryMaxAge, HistoryMaxSize: DefaultHistoryMaxSize,
+		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		Cluster: Cluster{
 			PeerPort: DefaultPeerPort, GossipPort: DefaultGossipPort, Vote: true,
 			MemoryOvercommit: DefaultOvercommit, CPUOvercommit: DefaultOvercommit,
@@ -453,4 +459,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces"}

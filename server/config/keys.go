@@ -84,7 +84,7 @@ var settingKeys = append([]key[Config]{
 		func(c *Config) *api.Duration { return &c.HistoryMaxAge }),
 	size("history_max_size", "room for those records; the oldest go first", api.MiB, func(c *Config) *api.Size { return &c.HistoryMaxSize }),
 	size("store_max_size", "room for pushed bundles, compressed; a push beyond it is refused", api.MiB, func(c *Config) *api.Size { return &c.StoreMaxSize }),
-}, tlsKeys...)
+}, append(accessLogKeys, tlsKeys...)...)
 
 // serviceKeys are the keys of [service.NAME].
 var serviceKeys = []key[api.Service]{
