@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
@@ -54,7 +55,7 @@ func runBenchRole(role string) {
 		h = rp
 	}
 	if h != nil {
-		go func() { _ = front.New(front.Config{Handler: h}).Serve(ln) }()
+		go func() { _ = front.New(front.Config{Handler: h, NoLane: nettest.NoLane()}).Serve(ln) }()
 	}
 	if f := os.Getenv("TENEMENT_PROXY_BENCH_PROFILE"); f != "" && role == "ours" {
 		out, err := os.Create(f)

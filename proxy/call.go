@@ -12,6 +12,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/lane"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 )
@@ -29,6 +30,7 @@ const (
 type call struct {
 	p       *Proxy
 	w       http.ResponseWriter
+	lane    *lane.Writer // w, if it is one
 	r       *http.Request
 	route   *route.Route   // stored; nil if the host names the service
 	service *route.Service // nil until a stored route has chosen
@@ -49,9 +51,10 @@ type call struct {
 	upgrade    bool // asks for WebSocket
 	grpc       bool // goes to the backend over HTTP/2
 	hasBody    bool
-	expects    bool // the client waits for 100 Continue before it sends the body
-	replayable bool // may be sent twice
-	repeated   bool // was sent twice, or is about to be
+	whole      []byte // the body, if it has arrived with the head
+	expects    bool   // the client waits for 100 Continue before it sends the body
+	replayable bool   // may be sent twice
+	repeated   bool   // was sent twice, or is about to be
 
 	holdEnd time.Time // when holding ends; zero until first held
 	woken   bool
@@ -98,6 +101,12 @@ func (c *call) classify() {
 	c.hasBody = r.ContentLength != 0 && r.Body != nil && r.Body != http.NoBody
 	c.upgrade = wantsWebSocket(r)
 	c.grpc = isGRPC(r.Header)
+	if body, ok := r.Body.(*lane.Body); ok && !c.grpc {
+		c.whole = body.Bytes()
+	}
+	if c.lane, _ = c.w.(*lane.Writer); c.lane != nil && !c.grpc { // net/http's client may keep a request
+		c.lane.Recycle()
+	}
 	c.expects = c.hasBody && httpguts.HeaderValuesContainsToken(r.Header["Expect"], "100-continue")
 	if c.peer {
 		c.expects = c.expects && r.Header.Get(headerExpects) != ""

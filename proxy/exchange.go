@@ -17,7 +17,7 @@ import (
 // client. The first byte of the response must come by the deadline, which moves on
 // while the body is still being sent.
 func (c *call) exchange(conn *upstream.Conn, deadline time.Time) (err error) {
-	stop := context.AfterFunc(c.r.Context(), conn.Abort)
+	stop := c.watch(conn)
 	var up *upload
 	defer func() {
 		sent := true
@@ -31,21 +31,19 @@ func (c *call) exchange(conn *upstream.Conn, deadline time.Time) (err error) {
 			}
 			c.sent = c.sent || up.begun
 		}
-		if !stop() {
+		if !c.unwatch(stop) {
 			conn.Abort()
 		}
 		conn.Done(sent && err == nil)
 	}()
-	conn.SetDeadline(deadline)
-	conn.Scratch = c.appendHead(conn.Scratch[:0])
-	if n, err := conn.Write(conn.Scratch); err != nil {
-		if n == 0 {
-			return fmt.Errorf("%w: %w", upstream.ErrNotSent, err)
-		}
-		return fmt.Errorf("%w: %w", upstream.ErrNoResponse, err)
-	}
-	if c.hasBody {
+	conn.Scratch = append(c.appendHead(conn.Scratch[:0]), c.whole...)
+	if !c.streams() {
+		err = conn.Ask(conn.Scratch, deadline)
+	} else if err = conn.Begin(conn.Scratch, deadline); err == nil {
 		up = c.startUpload(conn)
+	}
+	if err != nil {
+		return err
 	}
 	resp, err := c.readResponse(conn, up)
 	if err != nil {
@@ -60,10 +58,29 @@ func (c *call) exchange(conn *upstream.Conn, deadline time.Time) (err error) {
 	if up != nil {
 		up.responseBegun()
 	}
-	if conn.Blocks() || up != nil {
-		conn.SetDeadline(time.Time{}) // the first byte is here: the rest may take any time
+	conn.Unbind() // the first byte is here: the rest may take any time
+	c.passFields(resp, up)
+	return c.respond(conn, resp)
+}
+
+// streams reports whether the request has a body that is still on its way.
+func (c *call) streams() bool { return c.hasBody && c.whole == nil }
+
+// watch has conn aborted when the client goes, until unwatch.
+func (c *call) watch(conn *upstream.Conn) (stop func() bool) {
+	if c.lane != nil {
+		c.lane.Watch(conn)
+		return nil
 	}
-	return c.respond(conn, resp, up)
+	return context.AfterFunc(c.r.Context(), conn.Abort)
+}
+
+// unwatch returns false if the client has gone.
+func (c *call) unwatch(stop func() bool) bool {
+	if c.lane != nil {
+		return c.lane.Unwatch()
+	}
+	return stop()
 }
 
 // readResponse returns the final response. It passes on the informational ones before it, of which
@@ -107,12 +124,21 @@ func (c *call) inform(resp *upstream.Response) {
 	maps.Copy(h, before)
 }
 
-// respond sends the response to the client.
-func (c *call) respond(conn *upstream.Conn, resp *upstream.Response, up *upload) error {
-	h := c.w.Header()
-	resp.AddTo(h)
-	delete(h, headerMoved) // a program must not set it
-	if _, ok := h["Content-Type"]; !ok {
+// passFields gives the fields of the response to the client's writer.
+func (c *call) passFields(resp *upstream.Response, up *upload) {
+	h, typed := c.w.Header(), false
+	if c.lane != nil && len(h) == 0 && len(resp.Trailers) == 0 {
+		resp.Each(func(key, value string) {
+			if typed = typed || key == "Content-Type"; key != headerMoved {
+				c.lane.AddField(key, value)
+			}
+		})
+	} else {
+		resp.AddTo(h)
+		delete(h, headerMoved) // a program must not set it
+		_, typed = h["Content-Type"]
+	}
+	if !typed {
 		h["Content-Type"] = nil // otherwise net/http would guess one
 	}
 	if len(resp.Trailers) > 0 {
@@ -124,11 +150,24 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response, up *upload)
 	if resp.Status == http.StatusUpgradeRequired && c.r.ProtoMajor == 1 && resp.Upgrade != "" {
 		c.requireUpgrade(resp.Upgrade)
 	}
+}
+
+// respond sends the response to the client.
+func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 	c.writeHead(resp.Status)
 	if resp.Length < 0 && conn.Blocks() {
 		c.flush() // a stream: the client learns that it has begun
 	}
+	splices := c.lane != nil && resp.Length > 0 && c.lane.CanSplice()
 	for {
+		if splices {
+			if moved, err := conn.Splice(c.lane); err != nil {
+				return err
+			} else if moved {
+				c.moved.Add(1)
+				continue
+			}
+		}
 		piece, err := conn.Next()
 		if errors.Is(err, io.EOF) {
 			break

@@ -244,7 +244,7 @@ func (c *call) appendFraming(b []byte) []byte {
 	case r.Method == http.MethodPost || r.Method == http.MethodPut || r.Method == http.MethodPatch:
 		b = appendLength(b, 0)
 	}
-	if c.expects || c.passOn && c.hasBody {
+	if c.expects || c.passOn && c.streams() {
 		b = append(b, "Expect: 100-continue\r\n"...)
 	}
 	if c.expects && c.passOn {

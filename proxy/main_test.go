@@ -167,7 +167,7 @@ func startRig(t testing.TB, port, program *nettest.Pipes, change []func(*Config)
 // listen serves a handler on a free port as the product does.
 func (g *rig) listen(h http.Handler, change ...func(*front.Config)) string {
 	ln := g.listener(g.port)
-	cfg := front.Config{Handler: h, ReadHeaderTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}
+	cfg := front.Config{Handler: h, NoLane: nettest.NoLane(), ReadHeaderTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}
 	for _, f := range change {
 		f(&cfg)
 	}

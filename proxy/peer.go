@@ -19,7 +19,7 @@ const (
 	// HeaderInstance names the instance that a request between nodes is for.
 	HeaderInstance = "Tenement-Instance"
 	// headerExpects says that the client itself asked for 100 Continue. Between nodes every body
-	// waits for that, so that a refused request can still go elsewhere.
+	// that is still on its way waits for that, so that a refused request can still go elsewhere.
 	headerExpects = "Tenement-Expects"
 	// headerMoved, on a 421, says that the instance is not on the node that was asked.
 	headerMoved = "Tenement-Moved"

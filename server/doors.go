@@ -143,9 +143,9 @@ func (s *server) openDoors(before *predecessor) {
 		case listenerPassed:
 			d.http = front.New(front.Config{Handler: restoreClient(s.door(listenerHTTP).relay), Bound: s.bound, Logger: s.opts.Logger})
 		case listenerTLS:
-			d.http = front.New(front.Config{Handler: d.relay, TLS: certificates.TLSConfig(s.web.Load), Bound: s.bound, Logger: s.opts.Logger})
+			d.http = front.New(front.Config{Handler: d.relay, TLS: certificates.TLSConfig(s.web.Load), NoLane: !s.cfg.FastLane, Bound: s.bound, Logger: s.opts.Logger})
 		default:
-			d.http = front.New(front.Config{Handler: d.relay, Bound: s.bound, Logger: s.opts.Logger})
+			d.http = front.New(front.Config{Handler: d.relay, NoLane: !s.cfg.FastLane, Bound: s.bound, Logger: s.opts.Logger})
 		}
 		s.serving.Go(func() {
 			if err := d.http.Serve(d.Listener); err != nil && !errors.Is(err, net.ErrClosed) {

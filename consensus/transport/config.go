@@ -49,6 +49,8 @@ type Config struct {
 	MaxUnproven int
 	// RaftTimeout bounds each of Raft's messages. Default 5 s.
 	RaftTimeout time.Duration
+	// NoLane leaves all requests to net/http; see package lane.
+	NoLane bool
 
 	Logger     *slog.Logger          // default: discards
 	Now        func() time.Time      // default: time.Now

@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/internal/wire"
 )
 
 // conn is one TCP connection under TLS. Close removes it from its set.
@@ -27,6 +28,9 @@ type conn struct {
 	peer  string // the node id
 	proto string
 }
+
+// NetConn is for [wire.Under].
+func (c *conn) NetConn() net.Conn { return c.Conn }
 
 // Close ends the connection.
 func (c *conn) Close() error {
@@ -85,7 +89,7 @@ func (s *conns) add(raw net.Conn) (*conn, bool) {
 		_ = raw.Close()
 		return nil, false
 	}
-	c := &conn{Conn: raw, set: s}
+	c := &conn{Conn: wire.New(raw), set: s}
 	s.all[c] = struct{}{}
 	return c, true
 }

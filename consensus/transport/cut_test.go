@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// wire stands between two nodes and can be cut.
-type wire struct {
+// cable stands between two nodes and can be cut.
+type cable struct {
 	ln net.Listener
 	to string
 	wg sync.WaitGroup
@@ -28,13 +28,13 @@ type wire struct {
 	silent chan struct{} // open: nothing passes
 }
 
-func newWire(t testing.TB, to string) *wire {
+func newCable(t testing.TB, to string) *cable {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wire{ln: ln, to: to, silent: make(chan struct{})}
+	w := &cable{ln: ln, to: to, silent: make(chan struct{})}
 	close(w.silent)
 	w.wg.Go(w.accept)
 	t.Cleanup(func() {
@@ -46,7 +46,7 @@ func newWire(t testing.TB, to string) *wire {
 	return w
 }
 
-func (w *wire) accept() {
+func (w *cable) accept() {
 	for {
 		in, err := w.ln.Accept()
 		if err != nil {
@@ -65,7 +65,7 @@ func (w *wire) accept() {
 	}
 }
 
-func (w *wire) copy(to, from net.Conn) {
+func (w *cable) copy(to, from net.Conn) {
 	defer to.Close()
 	b := make([]byte, 32<<10)
 	for {
@@ -84,13 +84,13 @@ func (w *wire) copy(to, from net.Conn) {
 }
 
 // hush lets connections be made but nothing through, as a stopped process does.
-func (w *wire) hush() {
+func (w *cable) hush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.silent = make(chan struct{})
 }
 
-func (w *wire) speak() {
+func (w *cable) speak() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	select {
@@ -101,7 +101,7 @@ func (w *wire) speak() {
 }
 
 // reset ends all connections as a machine does whose process has been killed.
-func (w *wire) reset() {
+func (w *cable) reset() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.conns {
@@ -141,7 +141,7 @@ func TestCutWire(t *testing.T) {
 			echo(w, r)
 		})
 	})
-	cable := newWire(t, b.Addr().String())
+	cable := newCable(t, b.Addr().String())
 	w.move(id(1), cable.ln.Addr().String())
 	reach(t, a, id(1))
 
@@ -196,7 +196,7 @@ func TestCutWire(t *testing.T) {
 func TestRaftCallsSurviveDeadStreams(t *testing.T) {
 	w, s := newWorld(), newSecret(t)
 	a, b := w.start(t, id(0), newKeyring(t, s)), w.start(t, id(1), newKeyring(t, s))
-	cable := newWire(t, b.Addr().String())
+	cable := newCable(t, b.Addr().String())
 	w.move(id(1), cable.ln.Addr().String())
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

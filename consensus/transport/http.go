@@ -3,6 +3,7 @@ package transport
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/internal/lane"
 )
 
 const (
@@ -66,6 +68,28 @@ func (t *Transport) newHTTPServer() *http.Server {
 			return WithPeerID(ctx, id)
 		},
 	}
+}
+
+func (t *Transport) newLanes() *lane.Server {
+	return lane.New(lane.Config{HTTP: t.httpServer, Pass: func(nc net.Conn, early []byte) {
+		t.httpQueue.put(&resumed{Conn: nc.(*tls.Conn), early: early})
+	}})
+}
+
+// resumed is a connection that has left its lane.
+type resumed struct {
+	*tls.Conn
+	early []byte
+}
+
+// Read implements net.Conn.
+func (c *resumed) Read(p []byte) (int, error) {
+	if len(c.early) == 0 {
+		return c.Conn.Read(p)
+	}
+	n := copy(p, c.early)
+	c.early = c.early[n:]
+	return n, nil
 }
 
 func (t *Transport) serveHTTP(w http.ResponseWriter, r *http.Request) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"go.uber.org/goleak"
 )
 
@@ -100,6 +101,7 @@ func (w *world) start(t testing.TB, nodeID string, k *secret.Keyring, change ...
 	for _, f := range change {
 		f(&cfg)
 	}
+	cfg.NoLane = nettest.NoLane()
 	tr, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)

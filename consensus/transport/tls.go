@@ -153,7 +153,7 @@ func awaitVerdict(ctx context.Context, tc *tls.Conn) error {
 
 // peerOf returns the node at the other end of a connection that was dialled or accepted.
 func peerOf(c net.Conn) (string, error) {
-	if tc, ok := c.(*tls.Conn); ok {
+	if tc, ok := c.(interface{ NetConn() net.Conn }); ok {
 		if c, ok := tc.NetConn().(*conn); ok && c.peer != "" {
 			return c.peer, nil
 		}

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tenement-fleet/tenement/consensus/secret"
+	"github.com/tenement-fleet/tenement/internal/lane"
 )
 
 // closeWait bounds how long Close waits for handlers that were told to end.
@@ -34,6 +35,7 @@ type Transport struct {
 	raftQueue, httpQueue, joinQueue *queue
 	raft                            *RaftTransport
 	httpServer, joinServer          *http.Server
+	lanes                           *lane.Server
 	pool, probes, forwards          *http.Transport
 	handlers                        handlers
 	handler                         atomic.Pointer[http.Handler] // see SetHandler
@@ -77,6 +79,7 @@ func New(cfg Config) (*Transport, error) {
 	t.conns.trust(cfg.Keyring.CAs())
 	t.raft = newRaftTransport(t)
 	t.httpServer, t.joinServer = t.newHTTPServer(), t.newJoinServer()
+	t.lanes = t.newLanes()
 	t.pool, t.probes, t.forwards = t.newPool(protoHTTP2), t.newPool(protoHTTP2), t.newPool(protoHTTP1)
 	t.wg.Go(func() { t.follow(changed) })
 	t.wg.Go(func() { _ = t.httpServer.Serve(t.httpQueue) }) // ends with the queue
@@ -107,7 +110,7 @@ func (t *Transport) Retire() {
 // upgraded connections have ended, or ctx ends.
 func (t *Transport) Drain(ctx context.Context) error {
 	_ = t.cfg.Listener.Close()
-	if err := t.httpServer.Shutdown(ctx); err != nil {
+	if err := t.lanes.Drain(ctx, t.httpServer.Shutdown); err != nil {
 		return err
 	}
 	return t.handlers.wait(ctx)
@@ -129,6 +132,7 @@ func (t *Transport) Close() error {
 		}
 		t.conns.closeAll()
 		t.endRequests()
+		t.lanes.Close()
 		_ = t.httpServer.Close() // what it closes is closed already
 		_ = t.joinServer.Close()
 		t.closeIdle()
@@ -246,7 +250,9 @@ func (t *Transport) dispatch(proto string, tc *tls.Conn, c *conn) {
 	case protoRaft:
 		t.raftQueue.put(tc)
 	default:
-		t.httpQueue.put(tc)
+		if proto != protoHTTP1 || t.cfg.NoLane || !t.lanes.Take(WithPeerID(t.requests, c.peer), tc) {
+			t.httpQueue.put(tc)
+		}
 	}
 }
 

@@ -38,13 +38,22 @@ type http1 struct {
 	sock  *socket
 	watch lengthWatch
 	half  halfClosed
+	early []byte // what a lane has read
 }
 
-func (s *Server) newHTTP1(sock *socket) *http1 {
-	return &http1{sock: sock, half: halfClosed{patience: s.patience}}
+func (s *Server) newHTTP1(sock *socket, early []byte) *http1 {
+	return &http1{sock: sock, early: early, half: halfClosed{patience: s.patience}}
 }
 
 func (h *http1) read(plain net.Conn, p []byte) (int, error) {
+	if len(h.early) > 0 {
+		n := copy(p, h.early)
+		if h.early = h.early[n:]; len(h.early) == 0 {
+			h.early = nil
+		}
+		h.watch.see(p[:n])
+		return n, nil
+	}
 	n, err := plain.Read(p)
 	h.watch.see(p[:n])
 	if n > 0 {
@@ -71,10 +80,6 @@ func (h *http1) write(plain net.Conn, p []byte) (int, error) {
 type tcpConn struct {
 	*socket
 	*http1
-}
-
-func (s *Server) newTCPConn(sock *socket) *tcpConn {
-	return &tcpConn{socket: sock, http1: s.newHTTP1(sock)}
 }
 
 // Read implements net.Conn.
@@ -112,7 +117,7 @@ func recordOf(nc net.Conn) any {
 		return c.http1
 	case *tls.Conn:
 		if under, ok := c.NetConn().(*underTLS); ok {
-			return under.socket
+			return under.sock
 		}
 	}
 	return nc

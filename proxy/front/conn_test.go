@@ -20,7 +20,7 @@ func TestHalfClosed(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 		_, _ = io.WriteString(w, r.Proto)
-	})}, func(s *Server) { s.patience = time.Minute }) // the machine may be busy
+	}), patience: time.Minute}) // the machine may be busy
 	to := s.address()
 	var wg sync.WaitGroup
 	for range 200 {

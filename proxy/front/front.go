@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/time/rate"
+
+	"github.com/tenement-fleet/tenement/internal/lane"
 )
 
 // The limits that are not configurable.
@@ -55,6 +57,10 @@ type Config struct {
 	// Grace is how long a drain keeps idle connections open, so that their clients can learn from the
 	// next response that they close.
 	Grace time.Duration
+	// NoLane leaves all requests to net/http; see package lane.
+	NoLane bool
+
+	patience time.Duration // for tests
 }
 
 // Server serves a port. Its methods may be called from several goroutines.
@@ -67,6 +73,9 @@ type Server struct {
 	bound *Bound
 	inner http.Handler
 
+	noLane bool
+	lanes  *lane.Server
+
 	patience time.Duration // with a half-closed connection
 	shedding *rate.Limiter // bounds how often idle connections are closed
 
@@ -74,6 +83,7 @@ type Server struct {
 	greetings    context.Context // of the connections that have not reached HTTP
 	stopGreeting context.CancelFunc
 	greeted      *greeted
+	serving      sync.Once      // of greeted
 	workers      sync.WaitGroup // the greetings, and the goroutines that serve them
 
 	draining atomic.Bool
@@ -98,7 +108,7 @@ func New(cfg Config) *Server {
 	s := &Server{
 		tls: withHTTP(cfg.TLS), log: cfg.Logger, inner: cfg.Handler, grace: cmp.Or(cfg.Grace, DefaultGrace),
 		stall: cmp.Or(cfg.StallTimeout, DefaultStallTimeout), bound: cfg.Bound,
-		patience: patience,
+		patience: cmp.Or(cfg.patience, patience), noLane: cfg.NoLane,
 		greeted:  &greeted{conns: make(chan net.Conn), closed: make(chan struct{})},
 		shedding: rate.NewLimiter(rate.Every(time.Second), 1),
 		quiet:    make(chan struct{}, 1), gone: make(chan struct{}, 1), listeners: make(map[*listener]struct{}),
@@ -123,6 +133,7 @@ func New(cfg Config) *Server {
 		// The program answers OPTIONS *, like any request.
 		DisableGeneralOptionsHandler: true,
 	}
+	s.lanes = lane.New(lane.Config{HTTP: s.http, Pass: s.toHTTP, Left: s.closedOne, Patience: s.patience})
 	return s
 }
 
@@ -150,6 +161,7 @@ func (s *Server) add(l *listener) (added bool, err error) {
 	if err := s.startGreeting(); err != nil {
 		return false, fmt.Errorf("serve %s: %w", l.Addr(), err)
 	}
+	s.serving.Do(func() { s.workers.Go(func() { _ = s.http.Serve(s.greeted) }) }) // only Drain and Close end it
 	s.listeners[l] = struct{}{}
 	return true, nil
 }
@@ -207,6 +219,7 @@ func (s *Server) shed() {
 	}
 	s.http.SetKeepAlivesEnabled(false) // this closes them
 	s.http.SetKeepAlivesEnabled(true)
+	s.lanes.CloseIdle()
 }
 
 // track notes when a connection has ended, and when its answer is complete.
@@ -260,8 +273,8 @@ func (s *Server) Drain(ctx context.Context) error {
 			waiting = false
 		}
 	}
-	s.stopGreeting() // net/http takes no further request
-	if err := s.http.Shutdown(ctx); err != nil {
+	s.stopGreeting() // no further request is taken
+	if err := s.lanes.Drain(ctx, s.http.Shutdown); err != nil {
 		return fmt.Errorf("drain connections: %d open: %w", s.conns.Load(), err)
 	}
 	for s.active.Load() > 0 {
@@ -284,6 +297,7 @@ func (s *Server) Close() error {
 	}
 	s.stopGreeting()
 	err := s.http.Close()
+	s.lanes.Close()
 	s.workers.Wait()
 	for l := range s.listeners {
 		err = errors.Join(err, l.Listener.Close())

@@ -19,6 +19,8 @@ import (
 
 	"go.uber.org/goleak"
 	"pgregory.net/rapid"
+
+	"github.com/tenement-fleet/tenement/internal/nettest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -28,6 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func start(t testing.TB, ln net.Listener, cfg Config, change ...func(*Server)) (*Server, func()) {
 	t.Helper()
 	cfg.Logger = slog.New(slog.DiscardHandler)
+	cfg.NoLane = nettest.NoLane()
 	s := New(cfg)
 	for _, f := range change {
 		f(s)

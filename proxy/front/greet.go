@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/epoll"
 )
 
 // A measure finds the size of what a connection begins with, from the bytes that have arrived. The size
@@ -49,15 +51,14 @@ func (s *Server) startGreeting() error {
 	if s.porch != nil || s.tls == nil && !s.bound.cfg.ProxyProtocol {
 		return nil
 	}
-	n, err := newNews()
+	n, err := epoll.New()
 	if err != nil {
 		return err
 	}
 	const sweeps = 10 // in one time-out
 	s.porch = &porch{news: n, every: min(s.http.ReadHeaderTimeout, turnTimeout) / sweeps, held: make(map[uint32]*greeting)}
-	context.AfterFunc(s.greetings, n.close)
-	s.workers.Go(func() { n.report(s.porch.tell) })
-	s.workers.Go(func() { _ = s.http.Serve(s.greeted) }) // only Drain and Close end it
+	context.AfterFunc(s.greetings, n.Close)
+	s.workers.Go(func() { n.Report(s.porch.tell) })
 	return nil
 }
 
@@ -88,14 +89,14 @@ func (g *greeting) proceed() {
 	}
 	if g.stage == awaitsHello && err == nil {
 		if g.server.tls == nil {
-			g.finish(g.server.newTCPConn(g.sock), nil)
+			g.finish(g.sock, nil)
 			return
 		}
 		err = g.findHello()
 	}
 	if g.stage < awaitsTurn && err == nil && !g.watched {
 		g.watched = true
-		err = g.server.porch.news.watch(g.sock.TCPConn, g.id)
+		err = g.server.porch.news.Watch(g.sock.TCPConn, g.id, epoll.Arrived)
 	}
 	if err != nil {
 		g.finish(nil, err)
@@ -105,7 +106,7 @@ func (g *greeting) proceed() {
 func (g *greeting) unwatch() {
 	if g.watched {
 		g.watched = false
-		g.server.porch.news.forget(g.sock.TCPConn)
+		g.server.porch.news.Forget(g.sock.TCPConn)
 	}
 }
 
@@ -168,7 +169,7 @@ func (g *greeting) expire(now time.Time) {
 	}
 }
 
-// finish passes nc to net/http, or closes the connection after an error. Only the first call counts.
+// finish has nc served, or closes the connection after an error. Only the first call counts.
 func (g *greeting) finish(nc net.Conn, err error) {
 	if g.stage == over {
 		return
@@ -181,13 +182,12 @@ func (g *greeting) finish(nc net.Conn, err error) {
 	g.unwatch()
 	s.porch.remove(g.id)
 	g.visit.leave(err != nil)
-	if err = errors.Join(err, context.Cause(g.ctx)); err == nil {
-		err = s.greeted.pass(nc)
-	}
-	if err != nil {
+	if err = errors.Join(err, context.Cause(g.ctx)); err != nil {
 		s.noteFailed(g.sock, err)
 		_ = g.sock.Close() // nothing more can be said
 		s.closedOne()
+	} else if !s.toLane(nc) {
+		s.toHTTP(nc, nil)
 	}
 }
 
@@ -203,8 +203,8 @@ func (s *Server) noteFailed(sock *socket, err error) {
 	}
 }
 
-// greeted is the listener from which net/http takes the connections that have reached HTTP. It outlasts
-// the accept loops, so that a drain serves the connections that were accepted before.
+// greeted is the listener from which net/http takes the connections that are greeted or leave a lane. It
+// outlasts the accept loops, so that a drain serves the connections that were accepted before.
 type greeted struct {
 	conns  chan net.Conn
 	closed chan struct{}

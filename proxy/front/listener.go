@@ -66,7 +66,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	return nil, errStopped
 }
 
-// admit wraps a new connection. It returns nil if the connection is refused, or is greeted first.
+// admit wraps a new connection. It returns nil if the connection is refused, is greeted first, or is in a lane.
 func (l *listener) admit(nc net.Conn) net.Conn {
 	s := l.server
 	tcp, ok := nc.(*net.TCPConn)
@@ -97,7 +97,10 @@ func (l *listener) admit(nc net.Conn) net.Conn {
 		s.greet(sock)
 		return nil
 	}
-	return s.newTCPConn(sock)
+	if s.toLane(sock) {
+		return nil
+	}
+	return s.watched(sock, nil)
 }
 
 // Close implements net.Listener and does nothing. http.Server calls it when it stops accepting, but only

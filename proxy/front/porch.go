@@ -5,12 +5,14 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/epoll"
 )
 
 // porch holds a Server's greetings while they wait. They have no goroutine and no timer meanwhile,
 // because 10,000 goroutines alone cost 100 MB.
 type porch struct {
-	news  *news
+	news  *epoll.Set
 	every time.Duration // between sweeps
 
 	mu       sync.Mutex
@@ -41,7 +43,7 @@ func (p *porch) remove(id uint32) {
 }
 
 // tell lets a greeting look at what has arrived.
-func (p *porch) tell(id uint32) {
+func (p *porch) tell(id uint32, _ epoll.News) {
 	p.mu.Lock()
 	g := p.held[id]
 	p.mu.Unlock()

@@ -12,6 +12,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/wire"
 )
 
 // maxHello bounds a ClientHello with its record headers. A browser's has about 2 KB.
@@ -70,7 +72,7 @@ func helloSize(p []byte) (size int, known bool) {
 	return size, true
 }
 
-// handshake returns the connection for net/http. The client's time starts anew, because it may have waited
+// handshake returns the connection with TLS. The client's time starts anew, because it may have waited
 // for its turn.
 func (s *Server) handshake(ctx context.Context, sock *socket, v *visit, hello int) (nc net.Conn, err error) {
 	defer func() { // as in net/http, a tls.Config's functions can't end the process
@@ -80,7 +82,7 @@ func (s *Server) handshake(ctx context.Context, sock *socket, v *visit, hello in
 		}
 	}()
 	_ = sock.SetDeadline(time.Now().Add(s.http.ReadHeaderTimeout)) // fails only on a closed connection
-	under := &underTLS{socket: sock, visit: v, hello: hello, most: 2*hello + afterHello}
+	under := &underTLS{Conn: wire.New(sock), sock: sock, visit: v, hello: hello, most: 2*hello + afterHello}
 	if s.tls.ClientAuth != tls.NoClientCert || runtime.GOOS != "linux" { // only Linux has measured the hello
 		under.most += clientChainBytes
 	}
@@ -93,18 +95,19 @@ func (s *Server) handshake(ctx context.Context, sock *socket, v *visit, hello in
 	}
 	under.visit = nil
 	_ = sock.SetDeadline(time.Time{}) // likewise
-	switch tc.ConnectionState().NegotiatedProtocol {
-	case "", "http/1.1", "http/1.0":
-		return &tlsConn{Conn: tc, http1: s.newHTTP1(sock)}, nil
-	default: // net/http needs this very type for HTTP/2, and closes the connection for other protocols
-		return tc, nil
-	}
+	return tc, nil
+}
+
+func speaksHTTP1(tc *tls.Conn) bool {
+	proto := tc.ConnectionState().NegotiatedProtocol
+	return proto == "" || proto == "http/1.1" || proto == "http/1.0"
 }
 
 // underTLS carries TLS records. During the handshake it bounds what is read, and tells the lobby when
 // the client is waited for.
 type underTLS struct {
-	*socket
+	*wire.Conn
+	sock    *socket
 	visit   *visit // nil after the handshake
 	stalled bool
 	// These count bytes from the start of TLS.
@@ -116,7 +119,7 @@ type underTLS struct {
 // Read implements net.Conn.
 func (c *underTLS) Read(p []byte) (int, error) {
 	if c.visit == nil {
-		return c.socket.Read(p)
+		return c.Conn.Read(p)
 	}
 	if c.read >= c.hello && !c.stalled {
 		c.stalled = true
@@ -126,10 +129,13 @@ func (c *underTLS) Read(p []byte) (int, error) {
 	if c.read == c.most || c.record > c.most {
 		return 0, errHandshakeSize
 	}
-	n, err := c.socket.Read(p[:min(len(p), c.most-c.read)])
+	n, err := c.Conn.Read(p[:min(len(p), c.most-c.read)])
 	c.follow(p[:n])
 	return n, err
 }
+
+// NetConn is for [wire.Under].
+func (c *underTLS) NetConn() net.Conn { return c.Conn }
 
 // follow finds where records end.
 func (c *underTLS) follow(p []byte) {

@@ -138,7 +138,7 @@ func TestHalfClosedOverTLS(t *testing.T) {
 		case <-r.Context().Done():
 		}
 		ended <- r.Context().Err()
-	})}, func(s *Server) { s.patience = time.Millisecond })
+	}), patience: time.Millisecond})
 	for how, version := range map[string]uint16{"close_notify": 0, "close_notify of 1.2": tls.VersionTLS12, "FIN": 0, "gone": 0} {
 		raw := dialFrom(t, "127.0.0.1", s.address())
 		var held bytes.Buffer
@@ -165,8 +165,10 @@ func TestHalfClosedOverTLS(t *testing.T) {
 			continue
 		}
 		br := bufio.NewReader(nc)
-		if res, err := http.ReadResponse(br, nil); err != nil || res.StatusCode != http.StatusContinue {
-			t.Fatalf("%s: %v, %v", how, res, err)
+		if how == "FIN" || s.noLane { // a lane does not read meanwhile, and a client that has gone sends a FIN too
+			if res, err := http.ReadResponse(br, nil); err != nil || res.StatusCode != http.StatusContinue {
+				t.Fatalf("%s: %v, %v", how, res, err)
+			}
 		}
 		release <- struct{}{}
 		if err := <-ended; err != nil {

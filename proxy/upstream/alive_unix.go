@@ -13,11 +13,10 @@ import (
 // be between two exchanges.
 func silent(raw syscall.RawConn) bool {
 	quiet := false
-	err := raw.Read(func(fd uintptr) bool {
+	err := raw.Control(func(fd uintptr) { // not Read: the deadline may have passed
 		var b [1]byte
 		_, _, err := unix.Recvfrom(int(fd), b[:], unix.MSG_PEEK|unix.MSG_DONTWAIT) //nolint:gosec // a descriptor fits an int
 		quiet = errors.Is(err, unix.EAGAIN)
-		return true
 	})
 	return err == nil && quiet
 }

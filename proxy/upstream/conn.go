@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/wire"
 )
 
 // The limits of a response's head.
@@ -35,6 +37,8 @@ var copyBuffers = sync.Pool{New: func() any { b := make([]byte, copySize); retur
 // Abort may be called while another goroutine reads.
 type Conn struct {
 	nc        net.Conn
+	wire      *wire.Conn // nc, or what is under its TLS; nil if there is no socket
+	asked     bool       // the wire holds or has held the present request
 	raw       syscall.RawConn
 	br        *bufio.Reader
 	pool      *Pool
@@ -51,7 +55,11 @@ type Conn struct {
 }
 
 func newConn(p *Pool, nc net.Conn) *Conn {
-	c := &Conn{nc: nc, br: bufio.NewReaderSize(nc, readerSize), pool: p}
+	switch nc.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		nc = wire.New(nc)
+	}
+	c := &Conn{nc: nc, wire: wire.Under(nc), br: bufio.NewReaderSize(nc, readerSize), pool: p}
 	if over, ok := nc.(interface{ NetConn() net.Conn }); ok {
 		nc = over.NetConn() // the socket below TLS shows whether there is something to read
 	}
@@ -79,6 +87,45 @@ func (c *Conn) alive(once bool) bool {
 // SetDeadline bounds every read and write from now on; the zero time lifts the bound.
 func (c *Conn) SetDeadline(t time.Time) { _ = c.nc.SetDeadline(t) } // fails only on a closed connection
 
+// Ask sends a whole request, whose response must begin by the deadline. [Conn.ReadResponse] must follow.
+// The errors of either wrap [ErrNotSent] or [ErrNoResponse], unless a response is late or malformed.
+func (c *Conn) Ask(request []byte, deadline time.Time) error {
+	// On a new connection the backend may have spoken already, which a held request would notice late.
+	if c.asked = c.reused && c.wire != nil && c.wire.Engage(); c.asked {
+		_ = c.wire.SetReadDeadline(deadline)
+		c.wire.Hold(deadline)
+		_, err := c.nc.Write(request)
+		return sendError(0, err)
+	}
+	return c.Begin(request, deadline)
+}
+
+// Begin is Ask for the head of a request whose body follows by Write.
+func (c *Conn) Begin(head []byte, deadline time.Time) error {
+	c.asked = false
+	c.SetDeadline(deadline)
+	return sendError(c.nc.Write(head))
+}
+
+func sendError(sent int, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case sent == 0:
+		return fmt.Errorf("%w: %w", ErrNotSent, err)
+	}
+	return fmt.Errorf("%w: %w", ErrNoResponse, err)
+}
+
+// Unbind lifts the deadline of Ask or Begin.
+func (c *Conn) Unbind() {
+	if c.asked {
+		_ = c.wire.SetReadDeadline(time.Time{}) // moves no timer
+		return
+	}
+	c.SetDeadline(time.Time{})
+}
+
 // Write sends a part of the request.
 func (c *Conn) Write(p []byte) (int, error) { return c.nc.Write(p) }
 
@@ -96,17 +143,56 @@ func (c *Conn) Done(sent bool) {
 	c.body.free()
 	_, _ = c.br.Discard(c.body.taken) // was peeked, so it is there
 	c.body.taken = 0
-	if sent && c.resp.keepAlive && c.body.ended && c.br.Buffered() == 0 && !c.aborted.Load() {
+	if sent && c.resp.keepAlive && c.body.ended && c.br.Buffered() == 0 && !c.aborted.Load() && !c.unsent() {
 		c.pool.put(c)
 		return
 	}
 	c.Abort()
 }
 
+// unsent reports whether nothing of a held request has left.
+func (c *Conn) unsent() bool { return c.asked && c.wire.Unsent() }
+
 // Hijack returns the connection after a 101 response, and the bytes that were already read from it.
 func (c *Conn) Hijack() (nc net.Conn, early []byte) {
 	early, _ = c.br.Peek(c.br.Buffered())
+	if c.wire == nil {
+		return c.nc, early
+	}
+	if socket := c.wire.Release(); c.nc == c.wire {
+		return socket, early // it has the methods by which the kernel copies
+	}
 	return c.nc, early
+}
+
+// Splicer is a destination to which the kernel can copy from a socket.
+type Splicer interface {
+	// Splice returns errors.ErrUnsupported if it has taken nothing, and wants the bytes written.
+	Splice(src net.Conn, n int64) (int64, error)
+}
+
+// The bounds of one splice: less is not worth a pipe, and more would hide a slow client's progress.
+const (
+	minSplice = 32 << 10
+	maxSplice = 1 << 20
+)
+
+// Splice gives the next piece of the body to a Splicer, in the place of [Conn.Next]. It returns false if
+// the piece has to go through Next.
+func (c *Conn) Splice(to Splicer) (bool, error) {
+	b := &c.body
+	if b.framing != byLength || b.remain < minSplice || c.br.Buffered() > b.taken || c.nc != c.wire {
+		return false, nil
+	}
+	n, err := to.Splice(c.wire.Release(), min(b.remain, maxSplice))
+	if n == 0 && errors.Is(err, errors.ErrUnsupported) {
+		return false, nil
+	}
+	b.remain -= n
+	if b.ended = b.remain == 0; err != nil {
+		return true, bodyError(err)
+	}
+	return true, nil
 }
 
 // body is the state of the response's body.

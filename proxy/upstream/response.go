@@ -46,6 +46,13 @@ func (r *Response) Get(key string) string {
 // AddTo adds the end-to-end fields to h.
 func (r *Response) AddTo(h http.Header) { addFields(h, "", r.fields) }
 
+// Each calls yield with the end-to-end fields, in order. Names are canonical, values valid and trimmed.
+func (r *Response) Each(yield func(key, value string)) {
+	for _, f := range r.fields {
+		yield(f.key, f.value)
+	}
+}
+
 // AddTrailerTo adds the trailer fields to h, each name behind prefix.
 func (r *Response) AddTrailerTo(h http.Header, prefix string) { addFields(h, prefix, r.trailer) }
 
@@ -71,6 +78,11 @@ func addFields(h http.Header, prefix string, fields []field) {
 // ReadResponse reads the head of the next response to a request of that method. It returns
 // informational responses (1xx) like any other; the final one follows.
 func (c *Conn) ReadResponse(method string) (*Response, error) {
+	if _, err := c.br.Peek(1); err != nil && c.unsent() {
+		return nil, sendError(0, err)
+	} else if err != nil {
+		return nil, headError(err, 0)
+	}
 	text, err := c.readBlock()
 	if err != nil {
 		return nil, err
@@ -195,6 +207,9 @@ func (r *Response) readFraming(minor byte) error {
 	for _, f := range all {
 		switch f.key {
 		case "Connection":
+			if f.value == "keep-alive" && minor >= 1 { // says nothing new, and most programs send it
+				continue
+			}
 			nominating = append(nominating, f.value)
 			if httpguts.HeaderValuesContainsToken([]string{f.value}, "close") {
 				r.keepAlive = false

@@ -65,6 +65,9 @@ type Config struct {
 	// ProxyProtocol lets the trusted proxies name the visitor at the beginning of a connection.
 	ProxyProtocol bool `json:"proxy_protocol,omitempty"`
 
+	// FastLane serves ordinary requests past net/http.
+	FastLane bool `json:"fast_lane"`
+
 	// CloseMetadata keeps instances from the metadata service of the cloud.
 	CloseMetadata bool `json:"close_metadata,omitempty"`
 	// MetricsPublic opens /metrics without a token.
@@ -341,7 +344,7 @@ func newLoader(o Options) *loader {
 		}
 	}
 	l.cfg = &Config{
-		Port: DefaultPort, Domain: DefaultDomain, DataDir: l.defaultDataDir(),
+		Port: DefaultPort, Domain: DefaultDomain, DataDir: l.defaultDataDir(), FastLane: true,
 		LogMaxAge: DefaultLogMaxAge, LogMaxSize: DefaultLogMaxSize, StoreMaxSize: DefaultStoreMaxSize,
 		Cluster: Cluster{
 			PeerPort: DefaultPeerPort, GossipPort: DefaultGossipPort, Vote: true,

@@ -69,6 +69,7 @@ close_metadata = true
 port = 9090
 tls_port = 9443
 proxy_protocol = true
+fast_lane = true
 tls_names = ["Ten.example.com", "*.ten.example.com", "10.0.0.9"]
 trusted_proxies = ["127.0.0.1", "::1", "10.0.0.0/8"]
 domain = "example.com"
@@ -178,7 +179,7 @@ func TestFull(t *testing.T) {
 		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
 
-		ProxyProtocol: true,
+		ProxyProtocol: true, FastLane: true,
 		TLS: TLS{
 			ACMEEmail: "ops@example.com", Domain: "example.com", Staging: true, ACMEDirectory: "https://ca.test/dir", ACMECAFile: filepath.Join(dir, "ca.pem"),
 			EABKeyID: "kid", EABKeyFile: filepath.Join(dir, "eab"), DNSProvider: "hetzner", DNSEnvFile: filepath.Join(dir, "dns.env"),

@@ -62,6 +62,7 @@ var settingKeys = append([]key[Config]{
 		wants(`a host name such as "example.com"`),
 	list("trusted_proxies", "addresses and networks of proxies in front; ten believes what they say of a visitor's address and scheme", func(c *Config) *[]string { return &c.TrustedProxies }),
 	truth("proxy_protocol", "those proxies may begin a connection with a PROXY header, version 1 or 2", func(c *Config) *bool { return &c.ProxyProtocol }),
+	truth("fast_lane", "serve ordinary HTTP/1.1 requests at half the processor time; false leaves all to Go's net/http", func(c *Config) *bool { return &c.FastLane }),
 	truth("close_metadata", "block the cloud's metadata address for instances that have users of their own; 'ten install' sets it", func(c *Config) *bool { return &c.CloseMetadata }),
 	truth("metrics_public", "answer /metrics without a token, as the original tenement did; the metrics name services and instances", func(c *Config) *bool { return &c.MetricsPublic }),
 	duration("health_check_interval", "seconds between health checks, unless a service says otherwise", time.Second, time.Millisecond,

@@ -66,7 +66,7 @@ func TestEverySettingHasAVariable(t *testing.T) {
 		"tls.enabled": "false", "close_metadata": "true", "metrics_public": "true", "tls.acme_email": "x@y", "tls.domain": "y.test", "tls.staging": "true",
 		"join": "10.0.0.1:1,10.0.0.2:2", "secret_file": "/s", "token_file": "/t", "bootstrap_expect": "1", "node_name": "n", "advertise": "h", "vote": "false",
 		"region": "r", "zone": "z", "provider": "p", "labels": "a=1,b=2", "memory_overcommit": "5", "cpu_overcommit": "6",
-		"tls_names": "a.test,10.0.0.9", "trusted_proxies": "::1,10.0.0.0/8", "proxy_protocol": "false",
+		"tls_names": "a.test,10.0.0.9", "trusted_proxies": "::1,10.0.0.0/8", "proxy_protocol": "false", "fast_lane": "false",
 		"tls.acme_ca_file": "/c", "tls.eab_key_file": "/e", "tls.dns_env_file": "/d", "tls.skip_check": "true",
 		"tls.resolvers": "::1", "tls.cert_files": "/a,/b", "tls.key_files": "/k",
 	}

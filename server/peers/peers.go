@@ -103,7 +103,7 @@ func Open(ctx context.Context, cfg Config) (*Peers, error) {
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
 	p.Founding = newFounding(p.identity, cfg.Cluster.BootstrapExpect, NodeName(cfg.Config), cfg.Version, config.Internal(cfg.DataDir, "promise.json"))
 	p.Port, err = transport.New(transport.Config{
-		Listener: ln, Advertise: net.JoinHostPort(p.Host, port), NodeID: p.identity.ID, Keyring: p.Keyring,
+		Listener: ln, Advertise: net.JoinHostPort(p.Host, port), NodeID: p.identity.ID, Keyring: p.Keyring, NoLane: !cfg.FastLane,
 		Handler:     peering.FoundingHandler(p.Founding, http.HandlerFunc(notYet)),
 		JoinHandler: transport.JoinHandler(p.Keyring, p.redeem),
 		Allow:       p.allow, AddressesOf: p.addresses, Logger: cfg.Logger, Now: cfg.Now, Registerer: cfg.Registerer,
