@@ -291,7 +291,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
 		Data:    n.dataSources(),
 		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
-		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await, RecordStartPhase: n.record, ActorOf: actorNameobservers.startPhase,
+		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await, Record: n.record, ActorOf: actorName, StartPhase: n.observers.startPhase,
 		MaxStarts: n.cfg.MaxConcurrentStarts, Now: opts.Now, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
