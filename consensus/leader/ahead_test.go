@@ -28,7 +28,7 @@ func TestADrainWaitsForTheCopyAhead(t *testing.T) {
 		defer c.close()
 		to := func(node string) []state.Placement { return []state.Placement{{Ref: ref, Node: node, Generation: 2}} }
 		expect := func(when string, plan, want []state.Placement, off ...string) {
-			if got := c.filter(t.Context(), patientView{View: f.View(), shuttingDown: off}, plan); !slices.Equal(got, want) {
+			if got := c.filter(t.Context(), patientView{View: f.View(), shuttingDown: off}, plan); !slices.Equal(state.WithoutReasons(got), want) {
 				t.Errorf("%s: got %v, want %v", when, got, want)
 			}
 		}

@@ -247,7 +247,7 @@ func TestRolloutStepsHaveTheirActor(t *testing.T) {
 	s := open(t, t.TempDir(), atNoon)
 	next := service("run again", nil, 0)
 	next.PutService.Rollout, next.Actor = true, "ann"
-	pause := state.Command{Steer: &state.Steer{Service: "app", Action: api.RolloutPause}, Actor: "bob"}
+	pause := state.Command{Steer: &state.Steer{Service: "app", Action: api.ActionPause}, Actor: "bob"}
 	running := api.Report{Ref: api.Ref{Service: "app", ID: "a"}, Observed: api.Observed{State: api.StateRunning, Generation: 1, ServiceRevision: 2}}
 	replay(t, s, []state.Command{
 		describe("n1", state.StateVersion), service("run", nil, 0), instance, place("n1", 1, "new"),
