@@ -55,19 +55,28 @@ func benchHalfOpenWide(ctx context.Context, b *bench) error {
 	return b.holdKinds(ctx, []halfOpenKind{{"a ClientHello", hello, halfOpen}, {"a ClientHello and part of a record", record, 8}})
 }
 
-func (b *bench) holdKinds(ctx context.Context, kinds []halfOpenKind) error {
+// allowedConns returns how many of the wanted connections ten takes, and says so if that is fewer.
+func allowedConns(want int) (int, error) {
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
-		return fmt.Errorf("read the limit on open files: %w", err)
+		return 0, fmt.Errorf("read the limit on open files: %w", err)
 	}
 	const reserved, visitors = 1024, 100 // ten takes as many connections as half of the other files
-	want := b.scaled(halfOpen)
 	count := min(want, (int(files.Cur)-reserved)/2-visitors)
 	if count < 1 {
-		return fmt.Errorf("open connections: the limit on open files is %d", files.Cur)
+		return 0, fmt.Errorf("open connections: the limit on open files is %d", files.Cur)
 	}
 	if count < want {
 		fmt.Printf("the limit of %d open files allows %d connections; the bar is judged by the figure scaled to %d\n", files.Cur, count, want)
+	}
+	return count, nil
+}
+
+func (b *bench) holdKinds(ctx context.Context, kinds []halfOpenKind) error {
+	want := b.scaled(halfOpen)
+	count, err := allowedConns(want)
+	if err != nil {
+		return err
 	}
 	for _, k := range kinds {
 		if err := b.holdHalfOpen(ctx, k, count, want); err != nil {
@@ -78,12 +87,12 @@ func (b *bench) holdKinds(ctx context.Context, kinds []halfOpenKind) error {
 }
 
 func (b *bench) holdHalfOpen(ctx context.Context, k halfOpenKind, count, want int) error {
-	n, addr, err := b.startTLSNode(ctx)
+	t, err := b.startTen(ctx, overTLS)
 	if err != nil {
 		return err
 	}
-	defer n.stop()
-	pid := n.cmd.Process.Pid
+	defer t.stop()
+	addr, pid := t.addr, t.pids[0]
 	idle, own := rss(pid), openFiles(pid)
 	holding, release := context.WithCancel(ctx)
 	var holders, opened, asking sync.WaitGroup
@@ -182,7 +191,7 @@ func visit(ctx context.Context, from net.IP, addr string, delay time.Duration) (
 	defer raw.Close() //nolint:errcheck // one request only
 	_ = raw.SetDeadline(start.Add(visitTimeout))
 	conn := tls.Client(delayed{raw, delay}, visitorTLS())
-	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: "+tlsHost+"\r\n\r\n"); err != nil {
+	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: "+appHost+"\r\n\r\n"); err != nil {
 		return 0, err
 	}
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)

@@ -3,12 +3,14 @@
 // their ratio; absolute times depend on the machine and mean little by themselves.
 //
 //	go run ./bench              all sections
-//	go run ./bench wake cpu     these
+//	go run ./bench wake proxy   these
 //	go run ./bench fleet        those of three servers; "server": those of one;
 //	                            "terraform": those of the provider
+//	go run ./bench -rows get,tls -rivals nginx proxy
+//	                            a part of the table of proxies
 //
-// It needs bin/ten (make build); python3, node, npm, rsync, nginx, caddy and terraform are used where they
-// are installed, and a line says so where they are not. Three servers are three processes on
+// It needs bin/ten (make build); python3, node, npm, rsync, nginx, haproxy, caddy and terraform are used where
+// they are installed, and a line says so where they are not. Three servers are three processes on
 // 127.0.0.1, .2 and .3, each with a data directory of its own on the same disk.
 package main
 
@@ -42,9 +44,8 @@ func sections() []section {
 		{server, "herd", "1,000 concurrent requests to one sleeper", benchHerd},
 		{server, "storm", "500 different sleepers at once, against as many bare starts", benchStorm},
 		{server, "sleepers", "100,000 declared sleeping instances", benchSleepers},
-		{server, "cpu", "CPU per proxied request, against nginx and Caddy", benchCPU},
-		{server, "tls", "CPU per proxied request over TLS, against nginx", benchTLS},
-		{server, "handshake", "CPU per new TLS connection with one request, against nginx", benchHandshake},
+		{server, "proxy", "CPU per proxied request and latency, against nginx, HAProxy and Caddy", benchProxy},
+		{server, "idle", "memory under 10,000 idle keep-alive connections", benchIdle},
 		{server, "halfopen", "memory under 10,000 half-open TLS connections, and visitors meanwhile", benchHalfOpen},
 		{server, "halfwide", "the same from 10,000 addresses, and with part of a record", benchHalfOpenWide},
 		{server, "writes", "API writes at 64 clients, against bare raft Apply", benchWrites},
@@ -60,8 +61,7 @@ func sections() []section {
 		{fleet, "failover", "the leader killed to the next accepted write", benchFailover},
 		{fleet, "nodedeath", "a node killed to its instances serving elsewhere", benchNodeDeath},
 		{fleet, "death300", "a node with 300 instances killed to all of them serving elsewhere", benchManyDeath},
-		{fleet, "hop", "CPU per request through a second node, against one", benchHop},
-		{fleet, "idle", "an idle node among three", benchIdle},
+		{fleet, "fleetidle", "an idle node among three", benchFleetIdle},
 		{fleet, "push", "a node_modules pushed to three servers, then again with one file changed, against rsync -a", benchPush},
 		{fleet, "plan", "placing 100,000 instances on 1,000 nodes", benchPlan},
 		{fleet, "state", "1,000,000 instances: snapshot, restore, memory", benchState},
@@ -74,11 +74,12 @@ func sections() []section {
 
 // bench is what the sections share.
 type bench struct {
-	ten, app, hello string // binaries
-	root            string // the repository
-	dir             string // for the programs and their data; removed at the end
-	scale           float64
-	counts          counts
+	ten, app, hello, backend string // binaries
+	root                     string // the repository
+	dir                      string // for the programs and their data; removed at the end
+	scale                    float64
+	counts                   counts
+	proxy                    proxyFlags
 }
 
 // counts are the sizes that have a flag of their own; -scale multiplies them too.
@@ -94,9 +95,16 @@ func main() {
 	if code, is := pretend(os.Args[1:]); is {
 		os.Exit(code)
 	}
-	scale := flag.Float64("scale", 1, "multiply sizes and counts, for a quick look")
-	ten := flag.String("ten", "bin/ten", "the ten binary")
-	var c counts
+	b := &bench{}
+	flag.Float64Var(&b.scale, "scale", 1, "multiply sizes and counts, for a quick look")
+	flag.StringVar(&b.ten, "ten", "bin/ten", "the ten binary")
+	flag.StringVar(&b.proxy.rows, "rows", "all", "some of get,tls,post,100k,10m,hop,handshake,p99 (proxy)")
+	flag.StringVar(&b.proxy.rivals, "rivals", "all", "some of nginx,haproxy,caddy,nolane; nolane is ten with its fast lane off (proxy)")
+	flag.StringVar(&b.proxy.other, "other", "", "another ten binary, which gets a column of its own (proxy)")
+	flag.IntVar(&b.proxy.workers, "workers", runtime.GOMAXPROCS(0), "each proxy's worker processes, threads or GOMAXPROCS (proxy)")
+	flag.DurationVar(&b.proxy.span, "span", 750*time.Millisecond, "how long each proxy is under load in a round (proxy)")
+	flag.BoolVar(&b.proxy.stock, "stock", false, "nginx keeps its default buffers of 4 KB for large answers (proxy)")
+	c := &b.counts
 	flag.IntVar(&c.joins, "joins", 5, "how often two servers join one (join)")
 	flag.IntVar(&c.declares, "declares", 100, "instances declared one after the other (declare)")
 	flag.IntVar(&c.replicas, "replicas", 150, "instances declared at once (fleet150)")
@@ -108,13 +116,16 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *ten, *scale, c, flag.Args()); err != nil {
+	if err := b.run(ctx, flag.Args()); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, ten string, scale float64, c counts, names []string) error {
+func (b *bench) run(ctx context.Context, names []string) error {
+	if b.proxy.workers < 1 || b.proxy.span < time.Millisecond {
+		return fmt.Errorf("read flags: -workers is %d and -span is %s; give at least 1 and 1ms", b.proxy.workers, b.proxy.span)
+	}
 	root, err := os.Getwd()
 	if err != nil {
 		return fmt.Errorf("find repository: %w", err)
@@ -127,14 +138,15 @@ func run(ctx context.Context, ten string, scale float64, c counts, names []strin
 	if err := os.Chmod(dir, 0o755); err != nil { //nolint:gosec // instances have users of their own
 		return fmt.Errorf("make work directory: %w", err)
 	}
-	b := &bench{root: root, dir: dir, scale: scale, counts: c, app: filepath.Join(dir, "app"), hello: filepath.Join(dir, "hello")}
-	if b.ten, err = filepath.Abs(ten); err != nil {
+	b.root, b.dir = root, dir
+	b.app, b.hello, b.backend = filepath.Join(dir, "app"), filepath.Join(dir, "hello"), filepath.Join(dir, "backend")
+	if b.ten, err = filepath.Abs(b.ten); err != nil {
 		return fmt.Errorf("find ten: %w", err)
 	}
 	if _, err := os.Stat(b.ten); err != nil {
 		return fmt.Errorf("find ten: %w (make build makes it)", err)
 	}
-	for target, pkg := range map[string]string{b.app: "./e2e/app", b.hello: "./examples/hello"} {
+	for target, pkg := range map[string]string{b.app: "./e2e/app", b.hello: "./examples/hello", b.backend: "./bench/backend"} {
 		if err := build(ctx, target, pkg); err != nil {
 			return err
 		}

@@ -49,39 +49,37 @@ func benchFleetWrites(ctx context.Context, b *bench) error {
 	return nil
 }
 
-// benchHop asks an instance through its own node and through another, in turns.
-func benchHop(ctx context.Context, b *bench) error {
-	f, err := b.startFleet(ctx, service("app", []string{b.app}, "process")+"idle_timeout = 0\n")
+// startThrough starts a fleet with one instance. The target is a server that does not have the instance,
+// and its processes are that server and the one that has.
+func (b *bench) startThrough(ctx context.Context, env []string) (t *target, err error) {
+	f, err := b.newFleet(b.backendTable())
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer f.stop()
+	defer func() {
+		if err != nil {
+			f.stop()
+		}
+	}()
+	for _, n := range f.nodes { // requests need not wait until all servers vote
+		n.env = append(n.env, env...)
+		if err := n.start(ctx); err != nil {
+			return nil, err
+		}
+	}
 	ref := api.Ref{Service: "app", ID: "x"}
 	if err := put(ctx, f.nodes[0].client.PutInstance, instance(ref, api.DesiredRunning)); err != nil {
-		return err
+		return nil, err
 	}
-	if err := f.nodes[0].waitState(ctx, ref, api.StateRunning); err != nil {
-		return err
+	if err := f.each(f.nodes, func(n *node) error { return n.serves(ctx, ref) }); err != nil {
+		return nil, err
 	}
 	owner, others, err := f.owner(ctx, ref)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var pids []int
-	for _, n := range f.nodes {
-		pids = append(pids, n.cmd.Process.Pid)
-	}
-	rivals := []*rival{
-		{name: "one hop", addr: owner.addr(), host: hostOf(ref), pids: pids},
-		{name: "two hops", addr: others[0].addr(), host: hostOf(ref), pids: pids},
-	}
-	medians, err := b.race(ctx, rivals)
-	if err != nil {
-		return err
-	}
-	extra := (medians["two hops"] - medians["one hop"]) / medians["one hop"]
-	fmt.Printf("the second hop costs %.2f × the first (bar 1.5 ×: %s)\n", extra, met(extra <= 1.5))
-	return nil
+	t = &target{addr: others[0].addr(), pids: []int{others[0].cmd.Process.Pid, owner.cmd.Process.Pid}, stop: f.stop}
+	return t, t.settle(ctx)
 }
 
 // owner returns the server that an instance is placed on and the others.
@@ -107,8 +105,8 @@ func (f *fleet) owner(ctx context.Context, ref api.Ref) (owner *node, others []*
 	return owner, others, nil
 }
 
-// benchIdle looks at three servers that have nothing to do.
-func benchIdle(ctx context.Context, b *bench) error {
+// benchFleetIdle looks at three servers that have nothing to do.
+func benchFleetIdle(ctx context.Context, b *bench) error {
 	f, err := b.startFleet(ctx, b.helloTable())
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"crypto/ecdsa"
@@ -9,106 +10,15 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
-	"errors"
 	"fmt"
-	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
 )
-
-const (
-	tlsHost        = "x.app.localhost"
-	loadHandshakes = 1280
-	tlsRounds      = 5
-	tlsBar         = 2.0 // times nginx
-)
-
-// benchTLS compares the CPU time that ten and nginx spend on a small GET over 64 keep-alive TLS
-// connections.
-func benchTLS(ctx context.Context, b *bench) error {
-	return b.raceTLS(ctx, work{what: "request", rounds: tlsRounds, count: loadRequests / 2, run: func(r *rival, n int) error {
-		return load(r, loadConns, n)
-	}})
-}
-
-// benchHandshake compares the CPU time for a new connection: a full handshake and one small GET.
-func benchHandshake(ctx context.Context, b *bench) error {
-	return b.raceTLS(ctx, work{what: "connection", rounds: tlsRounds, count: loadHandshakes, run: func(r *rival, n int) error {
-		return together(loadConns, func() error {
-			for range n / loadConns {
-				if err := loadConn(r, 1); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}})
-}
-
-func (b *bench) raceTLS(ctx context.Context, w work) error {
-	n, addr, err := b.startTLSNode(ctx)
-	if err != nil {
-		return err
-	}
-	defer n.stop()
-	// Both get X25519, because older OpenSSL lacks the post-quantum exchange that ten prefers.
-	conf := visitorTLS()
-	conf.CurvePreferences = []tls.CurveID{tls.X25519}
-	ten := &rival{name: "ten", addr: addr, host: tlsHost, pids: []int{n.cmd.Process.Pid}, tls: conf}
-	state, err := describeTLS(ten)
-	if err != nil {
-		return err
-	}
-	backend, _, err := startBare("/", []string{b.app}, b.dir)
-	if err != nil {
-		return err
-	}
-	defer backend.stop()
-	nginx, err := b.nginxTLS(backend.addr, state)
-	if errors.Is(err, exec.ErrNotFound) {
-		fmt.Printf("skipped: %v\n", err)
-		_, err := b.raceAt(ctx, []*rival{ten}, w)
-		return err
-	}
-	if err != nil {
-		return err
-	}
-	defer nginx.stop()
-	nginx.host, nginx.tls = tlsHost, conf
-	if _, err := describeTLS(nginx); err != nil {
-		return err
-	}
-	medians, err := b.raceAt(ctx, []*rival{ten, nginx}, w)
-	if err != nil {
-		return err
-	}
-	ratio := medians["ten"] / medians["nginx"]
-	fmt.Printf("ten uses %.2f × as much as nginx; bar %.0f ×: %s\n", ratio, tlsBar, met(ratio <= tlsBar))
-	return nil
-}
-
-// startTLSNode starts a server whose program is awake, and returns the address of its TLS port.
-func (b *bench) startTLSNode(ctx context.Context) (n *node, addr string, err error) {
-	port, err := freePort()
-	if err != nil {
-		return nil, "", err
-	}
-	if n, err = b.startNode(ctx, service("app", []string{b.app}, "process"), "TENEMENT_TLS_PORT="+strconv.Itoa(port)); err != nil {
-		return nil, "", err
-	}
-	if _, err := firstByte(n.addr(), tlsHost, "/"); err != nil {
-		n.stop()
-		return nil, "", err
-	}
-	return n, net.JoinHostPort(n.host, strconv.Itoa(port)), nil
-}
 
 // visitorTLS configures a client that takes session tickets, as a browser does, and never resumes.
 func visitorTLS() *tls.Config {
 	return &tls.Config{
-		ServerName: tlsHost, NextProtos: []string{"http/1.1"}, ClientSessionCache: forgetful{},
+		ServerName: appHost, NextProtos: []string{"http/1.1"}, ClientSessionCache: forgetful{},
 		InsecureSkipVerify: true, //nolint:gosec // the benchmark's own servers, on loopback
 	}
 }
@@ -121,41 +31,57 @@ func (forgetful) Get(string) (*tls.ClientSessionState, bool) { return nil, false
 // Put implements tls.ClientSessionCache.
 func (forgetful) Put(string, *tls.ClientSessionState) {}
 
-// describeTLS prints what a rival negotiates, so that a reader sees that the race is fair.
-func describeTLS(r *rival) (tls.ConnectionState, error) {
-	conn, err := tls.Dial("tcp", r.addr, r.tls)
+// negotiate returns the state of a new connection, and a summary of what decides its cost.
+func (t *target) negotiate() (tls.ConnectionState, string, error) {
+	conn, err := tls.Dial("tcp", t.addr, t.tls)
 	if err != nil {
-		return tls.ConnectionState{}, fmt.Errorf("connect to %s: %w", r.name, err)
+		return tls.ConnectionState{}, "", fmt.Errorf("negotiate TLS: %w", err)
 	}
 	defer conn.Close() //nolint:errcheck // nothing was sent
 	s := conn.ConnectionState()
-	fmt.Printf("%-8s %s, %s, %s, a chain of %d with an %s key\n", r.name, tls.VersionName(s.Version),
-		tls.CipherSuiteName(s.CipherSuite), s.CurveID, len(s.PeerCertificates), s.PeerCertificates[0].PublicKeyAlgorithm)
-	return s, nil
+	return s, fmt.Sprintf("%s, %s, %s, a chain of %d with an %s key", tls.VersionName(s.Version),
+		tls.CipherSuiteName(s.CipherSuite), s.CurveID, len(s.PeerCertificates), s.PeerCertificates[0].PublicKeyAlgorithm), nil
 }
 
-// nginxTLS starts nginx with the cipher and the certificates that ten has shown.
-func (b *bench) nginxTLS(backend string, ten tls.ConnectionState) (*rival, error) {
-	text, err := copyChain(ten.PeerCertificates)
+// alikeTLS returns an error unless the targets that speak TLS all negotiate the same.
+func alikeTLS(columns []column, targets []*target) error {
+	var first string
+	for i, t := range targets {
+		if t.tls == nil {
+			continue
+		}
+		_, summary, err := t.negotiate()
+		if err != nil {
+			return fmt.Errorf("connect to %s: %w", columns[i].name, err)
+		}
+		if first = cmp.Or(first, summary); summary != first {
+			return fmt.Errorf("compare TLS: %s has %s, but %s has %s", columns[i].name, summary, columns[0].name, first)
+		}
+	}
+	return nil
+}
+
+// copyTLS returns what a rival needs to speak TLS as ten does: a file with a chain and its key, and the cipher suite.
+func (b *bench) copyTLS(ctx context.Context) (file, cipher string, err error) {
+	t, err := b.startTen(ctx, overTLS)
 	if err != nil {
-		return nil, fmt.Errorf("copy ten's certificate: %w", err)
+		return "", "", err
 	}
-	file := filepath.Join(b.dir, "nginx.pem")
-	if err := os.WriteFile(file, text, 0o600); err != nil {
-		return nil, fmt.Errorf("copy ten's certificate: %w", err)
-	}
-	port, err := freePort()
+	defer t.stop()
+	state, summary, err := t.negotiate()
 	if err != nil {
-		return nil, err
+		return "", "", err
 	}
-	r, err := b.startNginx(backend, fmt.Sprintf(
-		"listen 127.0.0.1:%d ssl; ssl_certificate %[2]s; ssl_certificate_key %[2]s; ssl_protocols TLSv1.3; ssl_conf_command Ciphersuites %s;",
-		port, file, tls.CipherSuiteName(ten.CipherSuite)))
+	fmt.Println(summary)
+	file = filepath.Join(b.dir, "rival.pem")
+	text, err := copyChain(state.PeerCertificates)
+	if err == nil {
+		err = os.WriteFile(file, text, 0o600)
+	}
 	if err != nil {
-		return nil, err
+		return "", "", fmt.Errorf("copy ten's certificate: %w", err)
 	}
-	r.addr = net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	return r, nil
+	return file, tls.CipherSuiteName(state.CipherSuite), nil
 }
 
 // copyChain returns a chain and its key as PEM. The key of ten's certificate never leaves ten, so the
