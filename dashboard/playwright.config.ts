@@ -8,6 +8,7 @@ if (!chromium) throw new Error("the browser tests need chromium on PATH: apt-get
 export default defineConfig({
   testDir: "test",
   workers: 1,
+  maxFailures: 2,
   reporter: "list",
   forbidOnly: Boolean(process.env.CI),
   timeout: 120_000,

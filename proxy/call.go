@@ -92,12 +92,14 @@ func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m route.Match, p
 	c.metrics.inFlight.Inc()
 	defer func() { c.metrics.inFlight.Dec() }()
 	if p.observer != nil {
-		c.observe(m)
-		return
+		c.observe()
 	}
 	err := c.prepare(m)
 	if err == nil {
 		err = c.run()
+	}
+	if c.visit != nil {
+		c.conclude(err)
 	}
 	c.finish(err)
 }

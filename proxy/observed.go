@@ -111,9 +111,9 @@ func (r *recorder) finish(returned bool, now time.Time) {
 	}
 }
 
-// observe is prepare, run and finish for a proxy with an observer. A request that is neither logged nor
-// traced gets no Visit, and allocates nothing more.
-func (c *call) observe(m route.Match) {
+// observe gives a request its Visit. One that is neither logged nor traced gets none, and allocates
+// nothing more.
+func (c *call) observe() {
 	if rec, ok := c.w.(*recorder); ok {
 		c.visit, rec.forwarded = &rec.visit, true
 		basic := http.Request{Header: http.Header{"Authorization": c.r.Header[headerConsumed]}}
@@ -122,14 +122,6 @@ func (c *call) observe(m route.Match) {
 	if t := c.p.observer.Tracer; t != nil && (c.peer && c.r.Header[headerTraced] != nil || t.Sample(c.r.Header, c.peer, c.began)) {
 		c.startTrace()
 	}
-	err := c.prepare(m)
-	if err == nil {
-		err = c.run()
-	}
-	if c.visit != nil {
-		c.conclude(err)
-	}
-	c.finish(err)
 }
 
 func (c *call) startTrace() {

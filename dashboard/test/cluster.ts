@@ -77,7 +77,7 @@ export class Cluster {
     await Promise.all([run("go", ["build", "-o", app, "./test/app"]), this.one.start()]);
     const joining = ["--join", this.one.address, "--secret-file", join(this.one.dir, ".ten/secret")];
     await Promise.all([this.two.start(...joining), this.three.start(...joining)]);
-    this.token = await this.one.ten("token-gen", "--description", "dana");
+    this.token = /ten_\S+/.exec(await this.one.ten("token-gen", "--description", "dana"))![0];
     this.hardQuotas = !(await this.api<{ lacks?: Record<string, string> }>("GET", "/node")).lacks?.storage_quota;
 
     const common = { command: app, isolation: "process", restart: "never" };

@@ -62,6 +62,7 @@ func (l *loader) readTraces() {
 	if l.pushed && l.doc.root["traces"] != nil {
 		l.notes = append(l.notes, "[traces] counts only in a server's own file")
 	}
+	asked := t.Endpoint != ""
 	for _, name := range []string{"OTEL_EXPORTER_OTLP_ENDPOINT", otelTracesEndpoint} {
 		if v := l.otel(name); v != "" {
 			t.Endpoint, l.from["traces.endpoint"] = v, origin{name: name}
@@ -84,12 +85,26 @@ func (l *loader) readTraces() {
 		*t = defaultTraces
 		return
 	}
+	before = len(l.problems)
 	l.problems = append(l.problems, ofSampler...)
 	if !slices.Contains(exporters, "otlp") {
 		l.badOTel("OTEL_TRACES_EXPORTER", `"otlp" or "none"`, "")
 	}
 	l.checkEndpoint()
 	l.checkExporter()
+	if !asked && strings.HasPrefix(l.from["traces.endpoint"].name, "OTEL_") {
+		l.doWithoutTraces(before)
+	}
+}
+
+// doWithoutTraces makes warnings of the problems from an index on. A machine may set OpenTelemetry's
+// variables for all its programs, and that must not keep a server from starting.
+func (l *loader) doWithoutTraces(from int) {
+	for i := range l.problems[from:] {
+		l.notes = append(l.notes, "no traces are sent: "+l.problems[from+i].Error())
+		l.cfg.Traces = defaultTraces
+	}
+	l.problems = l.problems[:from]
 }
 
 const otelTracesEndpoint = "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT"

@@ -58,6 +58,13 @@ func TestTracesProblems(t *testing.T) {
 	}
 }
 
+func TestVariablesForOthersStopNoServer(t *testing.T) {
+	c, _ := load(t, "", "OTEL_EXPORTER_OTLP_ENDPOINT=http://c:4317", "OTEL_EXPORTER_OTLP_PROTOCOL=grpc")
+	if c.Traces != defaultTraces || !strings.Contains(strings.Join(c.Warnings, "\n"), "no traces are sent: OTEL_EXPORTER_OTLP_PROTOCOL") {
+		t.Errorf("got %+v and %q", c.Traces, c.Warnings)
+	}
+}
+
 func TestExporterHeadersAreNotShown(t *testing.T) {
 	c, _ := load(t, traced, "OTEL_EXPORTER_OTLP_HEADERS=Authorization=Bearer%20sesame")
 	asJSON, err := json.Marshal(c)
