@@ -123,7 +123,7 @@ func (r *run) note(ctx context.Context) {
 	if b.Complete {
 		r.record.CompleteAt = b.Time
 	}
-	err := r.store(r.asNode(ctx), r.cfg.State.View(), sealedRecord, r.record)
+	err := r.cfg.Sealed.Store(r.asNode(ctx), r.cfg.State.View(), sealedRecord, r.record)
 	if r.unrecorded.Store(err != nil); err != nil {
 		r.cfg.Logger.Warn("the outcome of a backup is not recorded", "error", err)
 	}

@@ -25,7 +25,7 @@ type mishaps struct {
 }
 
 func (k *Keeper) mishapsIn(v *state.View, p api.BackupPlan) (m mishaps) {
-	if err := k.load(v, sealedMishaps, &m); err != nil || m.Place != placeOf(p) {
+	if err := k.cfg.Sealed.Load(v, sealedMishaps, &m); err != nil || m.Place != placeOf(p) {
 		return mishaps{Place: placeOf(p)}
 	}
 	return m
@@ -63,7 +63,7 @@ func (k *Keeper) changeMishaps(ctx context.Context, p api.BackupPlan, change fun
 		if change(&next); maps.Equal(next.Damaged, have.Damaged) && next.CancelledAt.Equal(have.CancelledAt) {
 			return nil
 		}
-		if err := k.store(k.asNode(ctx), v, sealedMishaps, next); api.CodeOf(err) != api.CodeStaleRevision {
+		if err := k.cfg.Sealed.Store(k.asNode(ctx), v, sealedMishaps, next); api.CodeOf(err) != api.CodeStaleRevision {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus"
+	"github.com/tenement-fleet/tenement/consensus/sealed"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/keylock"
 	"github.com/tenement-fleet/tenement/runtime/backup"
@@ -28,8 +29,7 @@ type Config struct {
 	State   *consensus.Node
 	Calls   *peering.Cluster
 	Bundles *bundles.Store
-	Seal    func(name string, plaintext []byte, ifMatch *uint64) state.PutSealed
-	Unseal  func(*state.Sealed) ([]byte, error)
+	Sealed  sealed.Values
 	// Export makes a state independent of the cluster's secret. Import undoes that.
 	Export, Import func(*state.View) *state.View
 	Storage        *storage.Store

@@ -3,7 +3,6 @@ package backups
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -25,35 +24,9 @@ const (
 
 var errNoPlan = &api.Error{Code: api.CodeNotFound, Message: "this cluster has no repository for backups: name one with 'ten backup set'"}
 
-// load leaves into as it is if the state has no such value.
-func (k *Keeper) load(v *state.View, name string, into any) error {
-	s, ok := v.Sealed(name)
-	if !ok {
-		return nil
-	}
-	text, err := k.cfg.Unseal(s)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(text, into)
-}
-
-// store fails if the value has changed since v.
-func (k *Keeper) store(ctx context.Context, v *state.View, name string, value any) error {
-	text, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	var revision uint64
-	if s, ok := v.Sealed(name); ok {
-		revision = s.Revision
-	}
-	return k.cfg.State.PutSealed(ctx, k.cfg.Seal(name, text, &revision))
-}
-
 // planIn returns the plan with its secrets.
 func (k *Keeper) planIn(v *state.View) (p api.BackupPlan, _ error) {
-	if err := k.load(v, sealedPlan, &p); err != nil {
+	if err := k.cfg.Sealed.Load(v, sealedPlan, &p); err != nil {
 		return p, api.Errorf(api.CodeConflict, "read the plan of backups: %w: set it again with 'ten backup set'", err)
 	}
 	if p.To == "" {
@@ -119,7 +92,7 @@ func (k *Keeper) PutPlan(ctx context.Context, p api.BackupPlan, ifMatch *uint64)
 	}
 	if changed {
 		p.Revision = v.Index() + 1
-		if err := k.store(ctx, v, sealedPlan, p); err != nil {
+		if err := k.cfg.Sealed.Store(ctx, v, sealedPlan, p); err != nil {
 			return nil, err
 		}
 	}
@@ -150,7 +123,7 @@ func (k *Keeper) prepare(ctx context.Context, v *state.View, p, have api.BackupP
 		if placeOf(p) == placeOf(have) {
 			return false, fmt.Errorf("%w; if its backups are lost, run 'ten backup off' and set the plan again", err)
 		}
-		if err := k.store(ctx, v, sealedRecord, record{}); err != nil {
+		if err := k.cfg.Sealed.Store(ctx, v, sealedRecord, record{}); err != nil {
 			return false, err
 		}
 	}
@@ -215,8 +188,7 @@ func (k *Keeper) DeletePlan(ctx context.Context, ifMatch *uint64) error {
 		return api.Errorf(api.CodeConflict, "end backups: the restore of %s still needs the repository: wait for it, or call it off with 'ten restore --cancel'",
 			andMore(i.Ref().String(), v.Restoring()))
 	}
-	s, _ := v.Sealed(sealedPlan)
-	return k.cfg.State.DeleteSealed(ctx, sealedPlan, s.Revision)
+	return k.cfg.Sealed.Delete(ctx, v, sealedPlan)
 }
 
 // Declare stores the plan of this node's file, and tries until that succeeds. A repository that is

@@ -353,7 +353,7 @@ func (r *restore) install(ctx context.Context, saved *state.View, pictures map[a
 	if err != nil {
 		return err
 	}
-	restored := saved.FromBackup(now, pictures, r.cfg.Seal(sealedRecord, text, nil), record.RestoredAt)
+	restored := saved.FromBackup(now, pictures, r.cfg.Sealed.Seal(sealedRecord, text, nil), record.RestoredAt)
 	return pipe(r.snapshotOf(restored), func(from io.Reader) error { return r.cfg.State.RestoreSnapshot(ctx, from, true) })
 }
 

@@ -32,7 +32,7 @@ type record struct {
 }
 
 func (k *Keeper) recordIn(v *state.View, p api.BackupPlan) (r record) {
-	if err := k.load(v, sealedRecord, &r); err != nil || r.Place != placeOf(p) {
+	if err := k.cfg.Sealed.Load(v, sealedRecord, &r); err != nil || r.Place != placeOf(p) {
 		return record{Place: placeOf(p)}
 	}
 	return r

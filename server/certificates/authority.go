@@ -73,13 +73,13 @@ func (k *Keeper) connect(ctx context.Context, settings api.ACME) *authority {
 // noteAccount writes only what has changed.
 func (k *Keeper) noteAccount(ctx context.Context, problem string, settings uint64) error {
 	v, have := k.cfg.State.View(), account{}
-	if err := k.load(v, sealedAccount, &have); err != nil {
+	if err := k.cfg.Sealed.Load(v, sealedAccount, &have); err != nil {
 		return err
 	}
 	if have.Problem == problem && have.Settings == settings && have.Domain == k.cfg.Domain {
 		return nil
 	}
-	return k.store(ctx, v, sealedAccount, account{Key: have.Key, Problem: problem, Settings: settings, Domain: k.cfg.Domain})
+	return k.cfg.Sealed.Store(ctx, v, sealedAccount, account{Key: have.Key, Problem: problem, Settings: settings, Domain: k.cfg.Domain})
 }
 
 func (k *Keeper) signIn(ctx context.Context, a *authority) (err error) {
@@ -113,7 +113,7 @@ func (k *Keeper) signIn(ctx context.Context, a *authority) (err error) {
 // accountKey stores a new key before it is used, because an account binding may work only once.
 func (k *Keeper) accountKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 	v := k.cfg.State.View()
-	if have := (account{}); k.load(v, sealedAccount, &have) == nil && have.Key != nil {
+	if have := (account{}); k.cfg.Sealed.Load(v, sealedAccount, &have) == nil && have.Key != nil {
 		return x509.ParseECPrivateKey(have.Key)
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -124,7 +124,7 @@ func (k *Keeper) accountKey(ctx context.Context) (*ecdsa.PrivateKey, error) {
 	if err != nil {
 		return nil, err
 	}
-	return key, k.store(ctx, v, sealedAccount, account{Key: der})
+	return key, k.cfg.Sealed.Store(ctx, v, sealedAccount, account{Key: der})
 }
 
 // newClient returns a client whose connections end with ctx.

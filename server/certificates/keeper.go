@@ -5,7 +5,6 @@ package certificates
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"log/slog"
 	"strings"
 	"sync"
@@ -14,8 +13,8 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus"
+	"github.com/tenement-fleet/tenement/consensus/sealed"
 	"github.com/tenement-fleet/tenement/consensus/secret"
-	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
 
@@ -24,8 +23,7 @@ type Config struct {
 	State   *consensus.Node
 	Calls   *peering.Cluster
 	Keyring *secret.Keyring
-	Seal    func(name string, plaintext []byte, ifMatch *uint64) state.PutSealed
-	Unseal  func(*state.Sealed) ([]byte, error)
+	Sealed  sealed.Values
 
 	// Domain is in lower case. Subdomains are the further names below it that lead to services.
 	Domain     string
@@ -115,33 +113,4 @@ func offer[T any](to chan<- T, value T) bool {
 
 func (k *Keeper) asNode(ctx context.Context) context.Context {
 	return consensus.WithActor(ctx, consensus.Actor{Node: k.cfg.State.ID()})
-}
-
-// load leaves into as it is if the state has no such value.
-func (k *Keeper) load(v *state.View, name string, into any) error {
-	s, ok := v.Sealed(name)
-	if !ok {
-		return nil
-	}
-	text, err := k.cfg.Unseal(s)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(text, into)
-}
-
-// store fails if the value has changed since v.
-func (k *Keeper) store(ctx context.Context, v *state.View, name string, value any) error {
-	text, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	return k.cfg.State.PutSealed(ctx, k.cfg.Seal(name, text, new(revisionOf(v, name))))
-}
-
-func revisionOf(v *state.View, name string) uint64 {
-	if s, ok := v.Sealed(name); ok {
-		return s.Revision
-	}
-	return 0
 }

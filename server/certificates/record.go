@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/sealed"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/within"
 )
@@ -64,10 +65,10 @@ func (r *record) describe() api.TLSCertificate {
 // secret has sealed, as after the restore of a snapshot: that certificate is ordered again.
 func (k *Keeper) recordIn(v *state.View, name string) *record {
 	r := &record{}
-	if k.load(v, recordPrefix+name, r) != nil {
+	if k.cfg.Sealed.Load(v, recordPrefix+name, r) != nil {
 		r = &record{}
 	}
-	r.revision = revisionOf(v, recordPrefix+name)
+	r.revision = sealed.Revision(v, recordPrefix+name)
 	return r
 }
 
@@ -83,7 +84,7 @@ func (k *Keeper) change(ctx context.Context, names []string, f func(*record)) er
 		r := k.recordIn(v, names[0])
 		r.Names = names
 		f(r)
-		switch err := k.store(ctx, v, recordPrefix+names[0], r); api.CodeOf(err) {
+		switch err := k.cfg.Sealed.Store(ctx, v, recordPrefix+names[0], r); api.CodeOf(err) {
 		case api.CodeStaleRevision, api.CodeConflict, api.CodeUnavailable: // a rotation of the secret, or an election
 			if !within.Pause(ctx, 100*time.Millisecond) {
 				return err

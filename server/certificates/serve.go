@@ -15,6 +15,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/consensus/sealed"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/server/peering"
@@ -104,7 +105,7 @@ func covers(leaf *x509.Certificate, host string) bool {
 // costs nothing for each host.
 func (k *Keeper) ordered(name string) *served {
 	v := k.cfg.State.View()
-	revision := revisionOf(v, recordPrefix+name)
+	revision := sealed.Revision(v, recordPrefix+name)
 	if revision == 0 {
 		return nil
 	}
@@ -130,7 +131,7 @@ const parsedAtMost = 1000
 func (k *Keeper) forgetParsed(v *state.View) {
 	for key, value := range k.parsed.Range {
 		name, _ := key.(string)
-		if s, _ := value.(*served); s.stapled.Load() == nil || revisionOf(v, recordPrefix+name) == 0 {
+		if s, _ := value.(*served); s.stapled.Load() == nil || sealed.Revision(v, recordPrefix+name) == 0 {
 			k.parsed.Delete(key)
 		}
 	}
@@ -171,7 +172,7 @@ const leaderWait = 3 * time.Second
 
 // openChallenge asks the leader, since the authority may come to any server.
 func (k *Keeper) openChallenge(ctx context.Context, host string) peering.Challenge {
-	if revisionOf(k.cfg.State.View(), sealedSettings) == 0 || len(host) > 253 {
+	if sealed.Revision(k.cfg.State.View(), sealedSettings) == 0 || len(host) > 253 {
 		return peering.Challenge{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
@@ -204,7 +205,7 @@ func (k *Keeper) reportVisits(ctx context.Context) {
 	for {
 		select {
 		case host := <-k.unserved:
-			if !told[host] && revisionOf(k.cfg.State.View(), sealedSettings) != 0 {
+			if !told[host] && sealed.Revision(k.cfg.State.View(), sealedSettings) != 0 {
 				told[host] = true
 				k.tellLeader(ctx, host)
 			}

@@ -17,7 +17,7 @@ var errNoSettings = &api.Error{Code: api.CodeNotFound, Message: "this cluster or
 
 // settingsIn returns the settings with their secrets.
 func (k *Keeper) settingsIn(v *state.View) (a api.ACME, _ error) {
-	if err := k.load(v, sealedSettings, &a); err != nil {
+	if err := k.cfg.Sealed.Load(v, sealedSettings, &a); err != nil {
 		return api.ACME{}, api.Errorf(api.CodeConflict, "read the settings for certificates: %w: set them again with 'ten certs set'", err)
 	}
 	if a.Email == "" {
@@ -60,7 +60,7 @@ func (k *Keeper) PutACME(ctx context.Context, a api.ACME, ifMatch *uint64) (*api
 			return nil, err
 		}
 		a.Revision = v.Index() + 1
-		if err := k.store(ctx, v, sealedSettings, a); err != nil {
+		if err := k.cfg.Sealed.Store(ctx, v, sealedSettings, a); err != nil {
 			return nil, err
 		}
 	}
@@ -102,7 +102,7 @@ func (k *Keeper) DeleteACME(ctx context.Context, ifMatch *uint64) error {
 	if err := checkRevision(have, ifMatch); err != nil {
 		return err
 	}
-	return k.cfg.State.DeleteSealed(ctx, sealedSettings, revisionOf(v, sealedSettings))
+	return k.cfg.Sealed.Delete(ctx, v, sealedSettings)
 }
 
 // Declare stores the settings of this node's file, and tries until that succeeds. Settings that came

@@ -94,7 +94,7 @@ func (s *survey) alarm(state api.State, text string) {
 // addAccount reports what the leader has noted. A failing authority is a problem once an order is due.
 func (k *Keeper) addAccount(s *survey, v *state.View, settings api.ACME, due bool) {
 	var have account
-	if k.load(v, sealedAccount, &have) != nil || have.Settings != settings.Revision {
+	if k.cfg.Sealed.Load(v, sealedAccount, &have) != nil || have.Settings != settings.Revision {
 		return
 	}
 	if s.status.AuthorityProblem = have.Problem; have.Problem != "" {

@@ -12,7 +12,7 @@ import (
 func (n *Node) openBackups(context.Context, Config) error {
 	n.backups = backups.New(backups.Config{ //nolint:contextcheck // its work ends with Close
 		DataDir: n.cfg.DataDir, Dir: n.path("backups"), State: n.consensus, Calls: n.calls, Bundles: n.bundles,
-		Seal: n.seal, Unseal: n.unseal, Export: n.exportState, Import: n.importState, Storage: n.storage, Room: checkRoom,
+		Sealed: n.sealedValues(), Export: n.exportState, Import: n.importState, Storage: n.storage, Room: checkRoom,
 		WhileStill: func(ctx context.Context, ref api.Ref, f func(context.Context) error) error {
 			return n.agent.WhileStill(ctx, ref, f)
 		},

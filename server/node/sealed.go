@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/tenement-fleet/tenement/consensus/sealed"
 	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/consensus/state"
 )
@@ -17,6 +18,10 @@ func (n *Node) seal(name string, plaintext []byte, ifMatch *uint64) state.PutSea
 
 func (n *Node) unseal(s *state.Sealed) ([]byte, error) {
 	return n.peers.Keyring.Open(s.Value, sealContext(s.Name))
+}
+
+func (n *Node) sealedValues() sealed.Values {
+	return sealed.Values{State: n.consensus, Seal: n.seal, Unseal: n.unseal}
 }
 
 func sealContext(name string) []byte { return []byte("tenement sealed " + name) }

@@ -63,7 +63,7 @@ func (n *Node) ownHosts() []string {
 func (n *Node) openCertificates(_ context.Context, opts Config) (err error) {
 	t := &n.cfg.TLS
 	n.certificates, err = certificates.New(certificates.Config{
-		State: n.consensus, Calls: n.calls, Keyring: n.peers.Keyring, Seal: n.seal, Unseal: n.unseal,
+		State: n.consensus, Calls: n.calls, Keyring: n.peers.Keyring, Sealed: n.sealedValues(),
 		Domain: n.router.Domain(), Subdomains: slices.Sorted(maps.Keys(n.cfg.Routing.Subdomain)), Knows: n.router.Knows,
 		Enabled: t.Enabled, HTTPPort: n.cfg.Port, TLSPort: n.cfg.TLSPort, CertFiles: n.cfg.CertFiles, KeyFiles: n.cfg.KeyFiles, HSTS: t.HSTS.Std(),
 		AsksPassword: func(host, path string) bool {
