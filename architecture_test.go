@@ -34,7 +34,7 @@ var allowed = map[string][]string{
 	"server":                     {"server/node", "server/certificates", "server/machine", "server/config", "server/auth", "consensus", "runtime", "proxy", "api"},
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
-		"server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates",
+		"server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates", "server/alerts",
 		"consensus", "runtime", "proxy", "api",
 	},
 	"server/peers":           {"server/peering", "server/config", "consensus", "proxy", "api"},
@@ -43,6 +43,7 @@ var allowed = map[string][]string{
 	"server/bundles":         {"server/peering", "consensus", "runtime/bundle", "runtime/chunks", "api"},
 	"server/backups":         {"server/bundles", "server/peering", "consensus", "runtime", "api"},
 	"server/certificates":    {"server/peering", "consensus", "api"},
+	"server/alerts":          {"consensus", "runtime/metadata", "api"},
 	"server/machine":         {"server/config", "runtime", "api"},
 	"server/moves":           {"server/peering", "runtime/replica", "runtime/chunks", "runtime/tree", "api"},
 	"server/servertest":      {"server", "consensus", "runtime", "api"},
@@ -95,7 +96,7 @@ const everybodys = "internal"
 
 // onlyTests lists the packages that nothing but tests may import: the provider's
 // acceptance tests need a cluster, which the provider itself must know nothing of.
-var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest"}
+var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest"}
 
 // standardOnly lists the packages that may import nothing but the standard library.
 var standardOnly = []string{"api"}

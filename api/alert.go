@@ -20,6 +20,14 @@ const (
 	AlertBackupOld         AlertKind = "backup_old"
 )
 
+// AlertKinds lists every kind, the most urgent first.
+func AlertKinds() []AlertKind {
+	return []AlertKind{
+		AlertQuorumLost, AlertServerDown, AlertQuorumAtRisk, AlertDiskFull, AlertRolloutFailed, AlertErrorRate,
+		AlertInstanceFailed, AlertQuotaFull, AlertCertificateEnding, AlertReplicaOld, AlertBackupOld,
+	}
+}
+
 // Alert is a condition that holds. GET /api/alerts lists them.
 type Alert struct {
 	Kind AlertKind `json:"kind"`
@@ -27,6 +35,7 @@ type Alert struct {
 	Service string    `json:"service,omitempty"`
 	ID      string    `json:"id,omitempty"`
 	Node    string    `json:"node,omitempty"`
-	Summary string    `json:"summary"` // one sentence
+	Host    string    `json:"host,omitempty"` // of a certificate that the cluster has ordered
+	Summary string    `json:"summary"`        // one sentence
 	Since   time.Time `json:"since,omitzero"`
 }

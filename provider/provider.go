@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/terraform-plugin-framework/resource"
 
 	"github.com/tenement-fleet/tenement/provider/actions"
+	"github.com/tenement-fleet/tenement/provider/alert"
 	"github.com/tenement-fleet/tenement/provider/backup"
 	"github.com/tenement-fleet/tenement/provider/bundle"
 	"github.com/tenement-fleet/tenement/provider/cluster"
@@ -65,6 +66,7 @@ func (p *Provider) Resources(context.Context) []func() resource.Resource {
 		token.New,
 		backup.New,
 		settings.New,
+		alert.New,
 	}
 }
 

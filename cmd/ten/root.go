@@ -81,7 +81,7 @@ func newRoot(a *app) *cobra.Command {
 	add(groupInstances, a.runOnceCommand(), a.jobsCommand())
 	add(groupInstances, a.startCommand(), a.listCommand(), a.statusCommand())
 	add(groupServer, a.serveCommand(), a.reloadCommand(), a.upgradeCommand(), a.tokenGenCommand(), a.tokenCommand(), a.eventsCommand())
-	add(groupServer, a.certsCommand())
+	add(groupServer, a.certsCommand(), a.alertsCommand())
 	add(groupCluster, a.nodesCommand(), a.nodeCommand(), a.planCommand(), a.joinTokenCommand(), a.secretCommand(), a.clusterCommand())
 	add(groupCluster, a.backupCommand(), a.restoreCommand())
 	add(groupSetup, a.initCommand(), a.configCommand(), a.installCommand(), a.uninstallCommand(), a.caddyCommand(), a.providerCommand(), a.sandboxCommand(), a.doctorCommand(), a.versionCommand(), a.licensesCommand())

@@ -106,6 +106,7 @@ var otherWords = map[string][]string{
 	"install": {"enable", "setup"},
 	"config":  {"validate", "show"},
 	"certs":   {"certificates", "tls", "ssl", "https", "acme"},
+	"alerts":  {"alarms", "notify", "notifications", "receivers"},
 
 	"ten backup":        {"now", "create", "run", "start"},
 	"ten backup set":    {"init", "setup", "enable"},

@@ -78,6 +78,7 @@ type Config struct {
 
 	Cluster Cluster `json:"cluster"`
 	Backup  Backup  `json:"backup,omitzero"`
+	Alerts  []Alert `json:"alerts,omitempty"` // by name
 
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
@@ -254,6 +255,7 @@ func (l *loader) load() (*Config, error) {
 	l.declareConfigured()
 	l.readRouting()
 	l.readBackup()
+	l.readAlerts()
 	l.checkSockets()
 	l.checkFixedPorts()
 	l.cfg.Warnings = l.warnings()
@@ -444,4 +446,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "alert"}

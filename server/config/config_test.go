@@ -244,6 +244,8 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.InstanceSettings, c.MetricsPublic = d.InstanceSettings, d.MetricsPublic
 	b, _ := load(t, backedUp)
 	c.Backup = b.Backup
+	a, _ := load(t, alerted)
+	c.Alerts = a.Alerts
 	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
@@ -292,6 +294,7 @@ func TestRenderRoundTrip(t *testing.T) {
 		"full":     full,
 		"deployed": deployed,
 		"backup":   backedUp,
+		"alert":    alerted,
 		"minimal":  "[service.a]\ncommand = \"app 'one word' --port={port}\"\n[instances]\na = [\"x\"]\n",
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -24,6 +24,7 @@ func TestDocs(t *testing.T) {
 	for name, section := range map[string]string{
 		"settings": settingsTable(t, settingKeys), "cluster": settingsTable(t, clusterKeys), "service": serviceTable(), "routing": keyTable(routingKeys),
 		"jobs": keyTable(jobKeys), "instance": keyTable(instanceKeys), "backup": keyTable(backupKeys),
+		"alert": keyTable(alertKeys),
 	} {
 		marks := regexp.MustCompile(`(?s)(<!-- table: ` + name + ` -->\n).*?(<!-- end -->)`)
 		if n := len(marks.FindAllIndex(got, -1)); n != 1 {

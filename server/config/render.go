@@ -43,12 +43,16 @@ func (c *Config) Render() []byte {
 	if c.Backup.To != "" {
 		renderTable(&b, []string{"backup"}, backupKeys, &c.Backup)
 	}
+	for i := range c.Alerts {
+		renderTable(&b, []string{"alert", c.Alerts[i].Name}, alertKeys, &c.Alerts[i])
+	}
 	return b.Bytes()
 }
 
 // Redacted returns the configuration without the values of secret variables.
 func (c *Config) Redacted() *Config {
 	r := *c
+	r.Alerts = redactedAlerts(c.Alerts)
 	r.Services = make([]*api.Service, len(c.Services))
 	for i, s := range c.Services {
 		r.Services[i] = s.Redacted()

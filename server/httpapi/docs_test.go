@@ -128,7 +128,7 @@ func errorTable() string {
 		{api.CodeTooLarge, "the body is over 1 MiB"},
 		{api.CodeTooManyRequests, "a wrong token, after ten others within a minute from this address"},
 		{api.CodeInternal, "a bug or a broken disk; the server's log has more"},
-		{api.CodeFailed, "the instance could not be started, or the repository of backups failed"},
+		{api.CodeFailed, "the instance could not be started, or the repository of backups or a receiver of alerts failed"},
 		{api.CodeUnavailable, "not now: no leader, starting, shutting down, too many streams"},
 		{api.CodeDiskFull, "too little space in the data directory to write"},
 		{api.CodeTimeout, "a bounded wait ran out"},

@@ -78,7 +78,7 @@ func newFixture(t testing.TB, change ...func(*Config)) *fixture {
 		Move:   func(context.Context, api.Ref, string) error { return nil },
 		Exec:   func(context.Context, api.Ref, api.ExecRequest, api.ExecStreams) (int, error) { return 0, nil },
 		NodeID: thisNode, Version: "test", Cluster: f.cluster, Runtime: f.runtime, Storage: &f.storage, DiffData: noDifference, Bundles: fakeBundles{}, Logs: f.logs, Members: f.members,
-		Jobs: fakeJobs{}, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
+		Jobs: fakeJobs{}, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Receivers: fakeReceivers{}, Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
 		Now: func() time.Time { return f.now }, Rand: strings.NewReader(strings.Repeat("x", 1<<16)),
 		Serves: func(host string) bool { return host != "elsewhere.test" }, Provider: fakeProvider{}, CA: func() []byte { return []byte("a certificate") },
 		Routed: func(_ context.Context, index uint64) { f.routed = index },

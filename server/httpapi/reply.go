@@ -146,6 +146,8 @@ func revisionOf(answer any) uint64 {
 		return v.Revision
 	case *api.Member:
 		return v.Revision
+	case *api.Receiver:
+		return v.Revision
 	default:
 		return 0
 	}

@@ -156,6 +156,7 @@ type Config struct {
 	// Serves reports whether a host belongs to anything that there is.
 	Serves       func(host string) bool
 	Certificates Certificates
+	Receivers    Receivers
 	// TLS tells about the node's certificates.
 	TLS func() api.TLSStatus
 	// CA returns the certificates of the cluster's CA, as PEM.

@@ -30,7 +30,7 @@ const admin, tenant, public = auth.AccessAdmin, auth.AccessTenant, auth.AccessPu
 
 // table is every endpoint of the API.
 func table(metricsPublic bool) []endpoint {
-	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), certificateTable(), clusterTable(), providerTable())
+	return slices.Concat(serverTable(metricsPublic), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), backupTable(), certificateTable(), alertTable(), clusterTable(), providerTable())
 }
 
 // serverTable is what is about the node that answers.

@@ -24,8 +24,8 @@ type admin struct{ *Node }
 // statusWait bounds the wait for other nodes' answers to a probe.
 const statusWait = time.Second
 
-// Status implements httpapi.Members. It combines the state with a fresh probe of each node.
-func (a admin) Status(ctx context.Context) api.ClusterStatus {
+// known returns what this node knows of the cluster without asking another.
+func (a admin) known() api.ClusterStatus {
 	v := a.consensus.View()
 	leader, _, _ := a.consensus.Leader()
 	asOf, stale := a.consensus.Stale()
@@ -38,6 +38,12 @@ func (a admin) Status(ctx context.Context) api.ClusterStatus {
 		a.addGossip(&one)
 		out.Members = append(out.Members, one)
 	}
+	return out
+}
+
+// Status implements httpapi.Members. It combines the state with a fresh probe of each node.
+func (a admin) Status(ctx context.Context) api.ClusterStatus {
+	out := a.known()
 	var asking sync.WaitGroup
 	asking.Go(func() { out.StoreProblems = a.bundles.ClusterProblems(ctx, statusWait) })
 	var lacking []api.Health
@@ -47,6 +53,7 @@ func (a admin) Status(ctx context.Context) api.ClusterStatus {
 	out.StoreProblems = append(out.StoreProblems, a.backups.Problems()...)
 	out.StoreProblems = append(out.StoreProblems, lacking...)
 	out.StoreProblems = append(out.StoreProblems, a.certificates.Problems()...)
+	out.StoreProblems = append(out.StoreProblems, a.alerts.Problems()...)
 	return out
 }
 

@@ -22,13 +22,14 @@ func (n *Node) openBackups(context.Context, Config) error {
 	return n.registry.Register(n.backups)
 }
 
-// leadSchedules runs what the leader does by the clock: jobs, backups and certificates. It does not wait
-// for a cancelled backup: a hanging mount must not keep this node from leading again.
+// leadSchedules runs what the leader does by the clock: jobs, backups, certificates and alerts. It does
+// not wait for a cancelled backup: a hanging mount must not keep this node from leading again.
 func (n *Node) leadSchedules(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n.wg.Go(func() { n.backups.Lead(ctx) })
 	n.wg.Go(func() { n.certificates.Lead(ctx) })
+	n.wg.Go(func() { n.alerts.Lead(ctx) })
 	return n.leadRuns(ctx)
 }
 

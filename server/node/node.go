@@ -32,6 +32,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/logs"
 	"github.com/tenement-fleet/tenement/runtime/runner"
 	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/server/alerts"
 	"github.com/tenement-fleet/tenement/server/backups"
 	"github.com/tenement-fleet/tenement/server/bundles"
 	"github.com/tenement-fleet/tenement/server/certificates"
@@ -107,6 +108,7 @@ type Node struct {
 	sizes     sizes
 
 	certificates *certificates.Keeper
+	alerts       *alerts.Keeper
 
 	leaving atomic.Bool     // set before the others are told
 	life    context.Context // see Done
@@ -130,7 +132,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	}()
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
-		n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates,
+		n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
 		n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
 	} {
 		if err := step(ctx, opts); err != nil {
@@ -300,7 +302,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 
 // hiddenPaths returns the paths that programs must not see: the data directory and files with secrets.
 func (n *Node) hiddenPaths() []string {
-	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles())
+	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles(), n.cfg.AlertSecretFiles())
 	for _, f := range []string{n.cfg.File, n.cfg.Cluster.SecretFile, n.cfg.Cluster.TokenFile} {
 		if f != "" {
 			out = append(out, f)
@@ -345,6 +347,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting,
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
 		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson,
+		Receivers: n.alerts, Seeing: httpapi.Seeing{Alerts: n.alerts.Alerts},
 	})
 	if err != nil {
 		return err

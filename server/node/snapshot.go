@@ -10,6 +10,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/state"
 	"github.com/tenement-fleet/tenement/internal/within"
+	"github.com/tenement-fleet/tenement/server/alerts"
 	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
@@ -44,6 +45,7 @@ func (n *Node) exportState(v *state.View) *state.View {
 // present certificates: a snapshot's may have ended, or need a secret that was replaced.
 func (n *Node) importState(v *state.View) *state.View {
 	v = v.WithSealedOf(n.consensus.View(), certificates.Owns)
+	v = v.WithSealedOf(n.consensus.View(), alerts.Owns) // receivers must not hear everything again
 	return v.WithSealedVariables(func(ref api.Ref, name, stored string) string {
 		if value, ok := strings.CutPrefix(stored, unsealed); ok {
 			return sealVariable(n.peers.Keyring, ref, name, value)

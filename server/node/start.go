@@ -65,6 +65,8 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	if n.cfg.TLS.Enabled && n.cfg.TLS.ACMEEmail != "" {
 		n.wg.Go(func() { n.certificates.Declare(run, n.cfg.ACME) })
 	}
+	n.alerts.Declare(run)
+	n.wg.Go(func() { n.alerts.Run(run) })
 	if declareErr != nil { // running programs are served meanwhile
 		n.wg.Go(func() { n.declareLater(run, declareErr) })
 	}

@@ -1,0 +1,6 @@
+import {
+  to = ten_alert.chat
+  identity = {
+    name = "chat"
+  }
+}
