@@ -97,13 +97,8 @@ receivers: [{name: hook, webhook_configs: [{url: %q, send_resolved: true}]}]}`, 
 	return "http://" + addr
 }
 
-// threeVoters starts three servers, and returns the leader first once all vote.
-func threeVoters(t *testing.T, toml string) (nodes []*ten) {
-	f, secret := newFleet(t, 3, toml), filepath.Join(startTen(t, "").dataDir, ".ten", "secret")
-	for _, s := range f.nodes { // founders vote from the start
-		s.flags = append(s.flags, "--secret-file", secret, "--bootstrap-expect", "3", "--join", f.nodes[0].host+","+f.nodes[1].host+","+f.nodes[2].host)
-	}
-	f.each(f.nodes, (*ten).start)
+// awaitVoters returns the servers once all vote, the leader first. That takes ten seconds.
+func awaitVoters(t *testing.T, f *fleet) (nodes []*ten) {
 	until(t, patience, func() error {
 		nodes = nil
 		for _, m := range f.nodes[0].cluster().Members {
@@ -113,7 +108,7 @@ func threeVoters(t *testing.T, toml string) (nodes []*ten) {
 				nodes = append(nodes, s)
 			}
 		}
-		if len(nodes) < 3 {
+		if len(nodes) < len(f.nodes) {
 			return fmt.Errorf("%d servers vote", len(nodes))
 		}
 		return nil
@@ -127,8 +122,11 @@ func TestOneNotification(t *testing.T) {
 	t.Parallel()
 	behind, direct := newInbox(t), newInbox(t)
 	manager := startAlertmanager(t, behind.URL)
-	nodes := threeVoters(t, appConfig("isolation = 'process'\nrestart = 'never'", "APP_FAIL = '3'"))
-	leader, other := nodes[0], nodes[1]
+	f := startFleet(t, 3, appConfig("isolation = 'process'\nrestart = 'never'", "APP_FAIL = '3'"))
+	if long() {
+		f.nodes = awaitVoters(t, f)
+	}
+	leader, other := f.nodes[0], f.nodes[1]
 	other.run("alerts", "set", "manager", "--type", "alertmanager", "--url", manager, "--allow-private", "--after", "0")
 	other.run("alerts", "set", "hook", "--type", "webhook", "--url", direct.URL, "--allow-private", "--after", "0", "--kind", "instance_failed")
 	other.catchUp()
@@ -141,8 +139,12 @@ func TestOneNotification(t *testing.T) {
 		return nil
 	})
 
-	leader.die()
-	behind.await(t, "firing", "server_down") // the next leader has posted app:a with it
+	if long() {
+		leader.die()
+		behind.await(t, "firing", "server_down") // the next leader has posted app:a with it
+	} else {
+		t.Log("the leader is not killed: its successor needs ten seconds for a vote; set TEN_E2E_LONG=1")
+	}
 	other.run("rm", "app:a")
 	behind.wantOnce(t, "instance_failed")
 	direct.wantOnce(t, "instance_failed")
@@ -155,7 +157,7 @@ func TestQuorumLostIsTold(t *testing.T) {
 	}
 	t.Parallel()
 	in := newInbox(t)
-	nodes := threeVoters(t, "")
+	nodes := awaitVoters(t, startFleet(t, 3, ""))
 	last := nodes[2]
 	last.run("alerts", "set", "hook", "--type", "webhook", "--url", in.URL, "--allow-private", "--after", "0")
 	nodes[0].die()

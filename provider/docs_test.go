@@ -166,7 +166,8 @@ func described(t *testing.T, at string, v any) {
 		for name, part := range v {
 			described(t, at+"."+name, part)
 		}
-		_, attribute := v["type"]
+		_, named := v["type"].(config) // an attribute whose name is type
+		attribute := v["type"] != nil && !named
 		_, nested := v["nested_type"]
 		_, block := v["description_kind"]
 		_, function := v["summary"]
