@@ -35,7 +35,7 @@ var allowed = map[string][]string{
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
 		"server/debug", "server/history", "server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates", "server/usage",
-		"server/scrape",
+		"server/scrape", "server/alerts",
 		"consensus", "runtime", "proxy", "api",
 	},
 	"server/peers":           {"server/peering", "server/config", "consensus", "proxy", "api"},
@@ -47,6 +47,7 @@ var allowed = map[string][]string{
 	"server/usage":           {"proxy/route", "api"},
 	"server/debug":           {},
 	"server/history":         {"consensus/state", "api"},
+	"server/alerts":          {"consensus", "runtime/metadata", "api"},
 	"server/machine":         {"server/config", "runtime", "api"},
 	"server/moves":           {"server/peering", "runtime/replica", "runtime/chunks", "runtime/tree", "api"},
 	"server/servertest":      {"server", "consensus", "runtime", "api"},
@@ -102,7 +103,7 @@ const everybodys = "internal"
 
 // onlyTests lists the packages that nothing but tests may import: the provider's
 // acceptance tests need a cluster, which the provider itself must know nothing of.
-var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest"}
+var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest"}
 
 // standardOnly lists the packages that may import nothing but the standard library.
 var standardOnly = []string{"api"}

@@ -110,6 +110,7 @@ var otherWords = map[string][]string{
 	"debug":   {"support", "bugreport", "diagnose"},
 	"history": {"audit", "timeline"},
 	"certs":   {"certificates", "tls", "ssl", "https", "acme"},
+	"alerts":  {"alarms", "notify", "notifications", "receivers"},
 
 	"ten backup":        {"now", "create", "run", "start"},
 	"ten backup set":    {"init", "setup", "enable"},

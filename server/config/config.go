@@ -92,6 +92,7 @@ type Config struct {
 
 	Cluster Cluster `json:"cluster"`
 	Backup  Backup  `json:"backup,omitzero"`
+	Alerts  []Alert `json:"alerts,omitempty"` // by name
 
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
@@ -270,6 +271,7 @@ func (l *loader) load() (*Config, error) {
 	l.readBackup()
 	l.readTraces()
 	l.checkAccessLog()
+	l.readAlerts()
 	l.checkSockets()
 	l.checkFixedPorts()
 	l.cfg.Warnings = l.warnings()
@@ -462,4 +464,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert"}

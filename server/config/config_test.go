@@ -252,6 +252,8 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.Backup = b.Backup
 	tr, _ := load(t, traced)
 	c.Traces, c.AccessLog = tr.Traces, d.AccessLog
+	a, _ := load(t, alerted)
+	c.Alerts = a.Alerts
 	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
@@ -301,6 +303,7 @@ func TestRenderRoundTrip(t *testing.T) {
 		"deployed": deployed,
 		"backup":   backedUp,
 		"traces":   traced,
+		"alert":    alerted,
 		"minimal":  "[service.a]\ncommand = \"app 'one word' --port={port}\"\n[instances]\na = [\"x\"]\n",
 	} {
 		t.Run(name, func(t *testing.T) {

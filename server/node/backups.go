@@ -12,7 +12,7 @@ import (
 func (n *Node) openBackups(context.Context, Config) error {
 	n.backups = backups.New(backups.Config{ //nolint:contextcheck // its work ends with Close
 		DataDir: n.cfg.DataDir, Dir: n.path("backups"), State: n.consensus, Calls: n.calls, Bundles: n.bundles,
-		Seal: n.seal, Unseal: n.unseal, Export: n.exportState, Import: n.importState, Storage: n.storage, Room: checkRoom,
+		Sealed: n.sealedValues(), Export: n.exportState, Import: n.importState, Storage: n.storage, Room: checkRoom,
 		WhileStill: func(ctx context.Context, ref api.Ref, f func(context.Context) error) error {
 			return n.agent.WhileStill(ctx, ref, f)
 		},
@@ -22,13 +22,14 @@ func (n *Node) openBackups(context.Context, Config) error {
 	return n.registry.Register(n.backups)
 }
 
-// leadSchedules runs what the leader does by the clock: jobs, backups and certificates. It does not wait
-// for a cancelled backup: a hanging mount must not keep this node from leading again.
+// leadSchedules runs what the leader does by the clock: jobs, backups, certificates and alerts. It does
+// not wait for a cancelled backup: a hanging mount must not keep this node from leading again.
 func (n *Node) leadSchedules(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n.wg.Go(func() { n.backups.Lead(ctx) })
 	n.wg.Go(func() { n.certificates.Lead(ctx) })
+	n.wg.Go(func() { n.alerts.Lead(ctx) })
 	return n.leadRuns(ctx)
 }
 

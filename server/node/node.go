@@ -32,6 +32,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/logs"
 	"github.com/tenement-fleet/tenement/runtime/runner"
 	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/server/alerts"
 	"github.com/tenement-fleet/tenement/server/backups"
 	"github.com/tenement-fleet/tenement/server/bundles"
 	"github.com/tenement-fleet/tenement/server/certificates"
@@ -112,6 +113,7 @@ type Node struct {
 	history      *history.Store
 
 	observers observers
+	alerts    *alerts.Keeper
 
 	leaving atomic.Bool     // set before the others are told
 	life    context.Context // see Done
@@ -135,7 +137,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	}()
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
-		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates,
+		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
 		n.openObservers, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
 	} {
 		if err := step(ctx, opts); err != nil {
@@ -306,7 +308,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 
 // hiddenPaths returns the paths that programs must not see: the data directory and files with secrets.
 func (n *Node) hiddenPaths() []string {
-	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles())
+	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles(), n.cfg.AlertSecretFiles())
 	for _, f := range []string{n.cfg.File, n.cfg.Cluster.SecretFile, n.cfg.Cluster.TokenFile} {
 		if f != "" {
 			out = append(out, f)
@@ -352,7 +354,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting, Sessions: n.sessions(),
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
 		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson,
-		Seeing: httpapi.Seeing{Usage: n.clusterUsage}, Series: n.usage.cluster.Series,
+		Seeing: httpapi.Seeing{Usage: n.clusterUsage, Alerts: n.alerts.Alerts}, Receivers: n.alerts, Series: n.usage.cluster.Series,
 	})
 	if err != nil {
 		return err
