@@ -22,13 +22,27 @@ PACKAGES ?= $(shell echo $$(( $$(getconf _NPROCESSORS_ONLN) + 2 )))
 TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
 
-.PHONY: help run build release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
+.PHONY: help run build dashboard test-dashboard release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
 
 build: ## build bin/ten
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/ten ./cmd/ten
+
+dashboard: dashboard/node_modules ## build the dashboard into server/dashboard/dist, which is committed (needs Node.js 20.19)
+	cd dashboard && npm run --silent check && npm run --silent build
+
+dashboard/node_modules: dashboard/package-lock.json
+	@command -v npm >/dev/null || { echo "make: the dashboard is built with Node.js 20.19 or later, and npm is not on PATH" >&2; exit 1; }
+	cd dashboard && npm ci && touch node_modules
+
+test-dashboard: dashboard ## the dashboard in Chromium against three servers; SCREENSHOTS=1 renews those of the manual
+	@[ -z "$$CI" ] || [ -z "$$(git status --porcelain server/dashboard/dist)" ] || \
+	  { echo "make $@: server/dashboard/dist is stale: run make dashboard, and commit it" >&2; exit 1; }
+	@$(browser-needs)
+	$(MAKE) build
+	cd dashboard && npm --silent test
 
 release: ## archives, .deb, .rpm, SBOMs and checksums in dist/; TARGETS=linux/amd64 chooses
 	rm -rf dist
@@ -47,6 +61,7 @@ run: build examples ## build everything and serve examples/hello on PORT (defaul
 
 test: ## the tests, shuffled, the end-to-end tests included
 	$(GO) test -vet=off -shuffle=on -p $(PACKAGES) -timeout 20m ./... # make lint runs vet
+	TENEMENT_FAST_LANE=false $(GO) test -vet=off -shuffle=on -p $(PACKAGES) ./proxy ./proxy/front ./consensus/transport
 
 nightly: ## what takes too long for every change: about three hours (root)
 	@set -e; for part in race stall e2e test-vm-ci test-install test-deb test-apps testacc-faults chaos soak sim fuzz release-check; do \
@@ -103,6 +118,10 @@ for p in ip:iproute2 nft:nftables nsenter:util-linux strace:strace; do \
   command -v $${p%%:*} >/dev/null || missing="$$missing $${p##*:}"; done; \
 [ -z "$$missing" ] || { command -v apt-get >/dev/null && apt-get update -qq && apt-get install -y -qq $$missing >/dev/null; } || \
   { echo "make $@: install$$missing first" >&2; exit 1; }; \
+$(browser-needs)
+endef
+
+define browser-needs
 { command -v chromium && command -v certutil; } >/dev/null || { command -v apt-get && apt-get update -qq && \
   DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends chromium libnss3-tools; } >/dev/null || \
   echo "make $@: the browser's test needs chromium and libnss3-tools" >&2

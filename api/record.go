@@ -43,6 +43,8 @@ type RecordQuery struct {
 	// Since is the time of the first record that may match. Until is the first time that does not.
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"until,omitzero"`
+	// Brief leaves out the routine: starts, wakes, sleeps and new instances.
+	Brief bool `json:"brief,omitempty"`
 	// Limit keeps the newest that many records; 0 means DefaultRecordLimit.
 	Limit int `json:"limit,omitempty"`
 }

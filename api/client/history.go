@@ -32,6 +32,9 @@ func (c *Client) Records(ctx context.Context, q api.RecordQuery) (*api.Records, 
 			query.Set(name, t.UTC().Format(time.RFC3339Nano))
 		}
 	}
+	if q.Brief {
+		query.Set("brief", "true")
+	}
 	if q.Limit != 0 {
 		query.Set("limit", strconv.Itoa(q.Limit))
 	}

@@ -17,7 +17,7 @@ import (
 // recordFlags make 'ten history' show records instead of revisions.
 type recordFlags struct {
 	node, route, since, until string
-	all                       bool
+	all, brief                bool
 	limit                     int
 }
 
@@ -26,6 +26,7 @@ func (f *recordFlags) add(a *app, cmd *cobra.Command) {
 	flags.StringVar(&f.node, "node", "", "what happened to this `server` and on it")
 	flags.StringVar(&f.route, "route", "", "what happened to this `route`")
 	flags.BoolVar(&f.all, "all", false, "all that happened in the cluster, or to SERVICE and its instances")
+	flags.BoolVar(&f.brief, "brief", false, "leave out starts, wakes, sleeps and new instances")
 	flags.StringVar(&f.since, "since", "", "from this `time` on: 12h, 3d, 22:00, 2026-03-01 or '2026-03-01 22:00'")
 	flags.StringVar(&f.until, "until", "", "before this `time`")
 	flags.IntVarP(&f.limit, "limit", "n", api.DefaultRecordLimit, "show the newest `N` records")
@@ -35,7 +36,7 @@ func (f *recordFlags) add(a *app, cmd *cobra.Command) {
 
 // wanted reports whether the command line asks for records.
 func (f *recordFlags) wanted(cmd *cobra.Command, args []string) bool {
-	for _, name := range []string{"node", "route", "since", "until", "limit"} {
+	for _, name := range []string{"node", "route", "since", "until", "limit", "brief"} {
 		if cmd.Flags().Changed(name) {
 			return true
 		}
@@ -44,7 +45,7 @@ func (f *recordFlags) wanted(cmd *cobra.Command, args []string) bool {
 }
 
 func (f *recordFlags) query(a *app, args []string) (q api.RecordQuery, err error) {
-	q = api.RecordQuery{Node: f.node, Route: f.route, Limit: f.limit}
+	q = api.RecordQuery{Node: f.node, Route: f.route, Brief: f.brief, Limit: f.limit}
 	switch {
 	case f.limit < 1 || f.limit > api.MaxRecordLimit:
 		return q, &api.FieldError{Field: "--limit", Got: strconv.Itoa(f.limit), Want: "1 to " + strconv.Itoa(api.MaxRecordLimit)}

@@ -9,6 +9,9 @@ test("the first screen counts, and follows changes without a reload", async ({ a
   for (const [n, id] of awake.entries()) await cluster.errors(`${id}.notes`, 30 - n);
   await cluster.visit("nova-legal.notes");
   await expect(page.getByRole("link", { name: "31 running" })).toBeVisible();
+  await expect(region(page, "Lately").getByRole("listitem").nth(9)).toBeVisible();
+  await expect(region(page, "Lately")).not.toContainText("woken");
+  await page.getByLabel("With starts, wakes and sleeps").check();
   await expect(region(page, "Lately")).toContainText("notes:nova-legal woken");
   await cluster.allVote();
   await expect(region(page, "Servers")).toContainText("The quorum holds if 1 server fails.");
@@ -20,14 +23,17 @@ test("the first screen counts, and follows changes without a reload", async ({ a
 
 test("the list finds, filters and sorts, by keyboard and by URL", async ({ admin: page, cluster }) => {
   for (const [id, kib] of [["bob", 8600], ["acme-labs", 3000], ["birch-labs", 1200]] as const) await cluster.visit(`${id}.notes`, `/save?kib=${kib}`);
+  await cluster.api("PATCH", "/instances/notes:bob/settings", { storage_quota: "10MiB" });
   const names = page.getByRole("rowheader");
   await page.keyboard.press("/");
   await expect(page.getByText("300 instances", { exact: true })).toBeVisible();
   await button(page, "Disk").click();
   await expect(names.first()).toHaveText("notes:bob");
   await expect(names.nth(1)).toHaveText("notes:acme-labs");
+  await expect(page.getByRole("row").nth(1).locator(".meter.warn")).toHaveText("8.4 MiB of 10 MiB");
   await accessible(page);
   await picture(page, "instances");
+  await cluster.api("PATCH", "/instances/notes:bob/settings", { storage_quota: "0" });
   await button(page, "Requests").click();
   await expect(names.nth(2)).toHaveText(/notes:(carol|acme-labs)/);
   await button(page, "Memory").click();

@@ -37,8 +37,8 @@ test("a full disk", async ({ admin: page, cluster }) => {
   expect(status).toBe(soft ? 200 : 507);
 
   await expect(region(page, "The disk of files:dana is full")).toContainText("of 16 MiB");
-  await act(page, /^Raise quota to \d+ MiB: files:dana$/, "may use");
-  await expect.poll(save).toBe(200);
+  await act(page, /^Raise quota to \d+ MiB and restart: files:dana$/, "may use");
+  expect(await save()).toBe(200);
   await expect(headline(page)).toHaveText("All is well");
   expect(await clicks()).toBeLessThanOrEqual(5);
   await cluster.api("DELETE", "/services/files");
@@ -54,7 +54,7 @@ test("a bad version that has passed its trial", async ({ admin: page, cluster })
   await region(page, "shop answers with errors").getByRole("link", { name: "Compare versions" }).click();
   const shop = region(page, "Service shop");
   await expect(shop.getByRole("row", { name: "promoted" })).toContainText(/3\d % of 300 failed/);
-  await expect(shop.getByRole("row", { name: "previous" }).first()).toContainText(/0 % of \d+ failed/);
+  await expect(shop.getByRole("row", { name: "previous" }).first()).toContainText(/\d+, none failed/);
   await picture(page, "rollouts");
   await act(page, /^Go back to revision \d+: shop$/, "goes back", true);
   await expect(shop.getByRole("row").nth(1)).toContainText("rolled back");
@@ -69,7 +69,7 @@ test("the quorum is gone for a while", async ({ admin: page, cluster }) => {
   await cluster.allVote();
   for (const server of [cluster.two, cluster.three]) server.signal("SIGSTOP");
   try {
-    await expect(page.getByRole("alert")).toContainText(/no leader.*is from \d\d:\d\d:\d\d/s);
+    await expect(page.getByRole("alert")).toContainText(/no leader.*is from\s+\d\d:\d\d:\d\d/s);
     await expect(region(page, "The cluster has no leader")).toBeVisible();
     await page.reload();
     await expect(region(page, "Servers")).toContainText("There is no quorum.");

@@ -82,7 +82,7 @@ export class Cluster {
 
     const common = { command: app, isolation: "process", restart: "never" };
     const rollout_rules = { trial: "0s", guard: 0 };
-    await this.api("PUT", "/services/notes", { ...common, storage_replicas: 1, env: { API_KEY: "hunter2-secret", REGION: "eu" }, secret_env: ["API_KEY"] });
+    await this.api("PUT", "/services/notes", { ...common, storage_replicas: 1, storage_quota: "1GiB", storage_quota_soft: true, max_instances: 5000, env: { API_KEY: "hunter2-secret", REGION: "eu" }, secret_env: ["API_KEY"] });
     await this.api("PUT", "/services/shop", { ...common, storage_persist: false, rollout_rules });
     await this.add("notes", customers, (id) => (awake.includes(id) ? "running" : "asleep"));
     for (const name of ["blue", "green"]) await this.api("PUT", `/fleets/shop:${name}`, { replicas: 3 });

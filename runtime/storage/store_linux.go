@@ -138,6 +138,7 @@ func (s *Store) Prepare(ctx context.Context, ref api.Ref, svc *api.Service) erro
 		if err != nil {
 			return fmt.Errorf("prepare data directory: %w", err)
 		}
+		s.measured.noteQuota(ref, svc.StorageQuota)
 		return nil
 	case <-ctx.Done():
 		return fmt.Errorf("prepare data directory: its data are still being copied to where their quota can be enforced: %w", context.Cause(ctx))

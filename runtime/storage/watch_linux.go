@@ -3,6 +3,7 @@ package storage
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -24,7 +25,8 @@ const (
 type measure struct {
 	ref         api.Ref
 	used, quota api.Size
-	soft        bool // it may use more
+	soft        bool     // it may use more
+	waiting     api.Size // a greater quota, which its image gets at the next start
 }
 
 // fullness is how much of its quota an instance has used. Each step up is a warning.
@@ -61,6 +63,28 @@ func (s *Store) Full(ref api.Ref) api.Size {
 		}
 	}
 	return 0
+}
+
+// Waiting returns the raised quota that an instance gets only at its next start; 0 if there is none.
+// The kernel enlarges a mounted image only for those with CAP_SYS_RESOURCE.
+func (s *Store) Waiting(ref api.Ref) api.Size {
+	if all := s.measured.last.Load(); all != nil {
+		return (*all)[ref].waiting
+	}
+	return 0
+}
+
+// noteQuota forgets an instance's last measure if that was of another quota.
+func (w *measured) noteQuota(ref api.Ref, quota api.Size) {
+	all := w.last.Load()
+	if all == nil {
+		return
+	}
+	if m, ok := (*all)[ref]; ok && m.quota != quota {
+		rest := maps.Clone(*all)
+		delete(rest, ref)
+		w.last.CompareAndSwap(all, &rest) // else there is a newer one
+	}
 }
 
 // Watch looks at the instances that have a quota until ctx ends: it enforces one that has
@@ -134,6 +158,9 @@ func (s *Store) measure(ctx context.Context, m *measure, svc *api.Service) (ther
 		err := s.locked(short, name, func() error { return s.enforce(ctx, name, quota, false) })
 		if err != nil && !errors.Is(err, errAtWork) {
 			return true, err
+		}
+		if err != nil && 0 < c.quota && c.quota < quota {
+			m.quota, m.waiting = c.quota, quota
 		}
 	}
 	if m.used = c.used; c.method != "" {

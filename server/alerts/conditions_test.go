@@ -106,6 +106,11 @@ func TestConditions(t *testing.T) {
 		{"no leader", func(w *world) { w.Cluster.Leader, w.Cluster.Members[2].Gossip = "", "dead" }, "quorum_lost, server_down n3"},
 		{"full", func(w *world) { w.use(90, 90, 0, 0) }, "disk_full n2, quota_full app a n2"},
 		{"errors", func(w *world) { w.use(0, 0, 100, 5) }, "error_rate app"},
+		{"errors of a revision that is gone", func(w *world) {
+			w.use(0, 0, 100, 50)
+			w.Usage.Revisions = []api.RevisionUsage{{Service: "app", Revision: 7, Traffic: api.Traffic{Requests: 60, Errors: 50}}}
+			w.history.Revisions = []api.Revision{{Revision: 7, Status: api.RevisionRolledBack}}
+		}, ""},
 		{"few requests", func(w *world) { w.use(0, 0, 19, 19) }, ""},
 		{"halted", func(w *world) { w.service.Rollout = &api.Rollout{State: api.RolloutHalted} }, "rollout_failed app"},
 		{"went back", func(w *world) { w.wentBack(api.RevisionFailed, time.Minute) }, "rollout_failed app"},

@@ -67,13 +67,26 @@ func (j *judge) errorRates() {
 		}
 		all[u.Service] = t
 	}
+	for _, r := range j.Usage.Revisions {
+		if t := all[r.Service]; t.Errors > 0 && j.replaced(r) {
+			t.Requests, t.Errors = t.Requests-min(t.Requests, r.Requests), t.Errors-min(t.Errors, r.Errors)
+			all[r.Service] = t
+		}
+	}
 	for service, t := range all {
-		a, share := api.Alert{Kind: api.AlertErrorRate, Service: service}, float64(t.Errors)/float64(t.Requests)
+		a, share := api.Alert{Kind: api.AlertErrorRate, Service: service}, float64(t.Errors)/float64(max(1, t.Requests))
 		if (j.held(a) || t.Requests >= leastRequests && t.Errors >= leastErrors) && j.over(a, share, errorsFrom, errorsUntil) {
 			j.add(a, "%s has answered %d of %d requests with a 5xx in %s, most of them at %[1]s:%[5]s",
 				service, t.Errors, t.Requests, api.Duration(api.RecentFor), t.worst.ID)
 		}
 	}
+}
+
+// replaced reports whether no instance runs a revision any more. Its errors must not outlast a rollback,
+// and its good answers must not hide the errors of its successor.
+func (j *judge) replaced(u api.RevisionUsage) bool {
+	h, ok := j.View.History(u.Service)
+	return ok && slices.ContainsFunc(h.Revisions, func(r api.Revision) bool { return r.Revision == u.Revision && r.Instances == 0 })
 }
 
 // certificates judges an ordered certificate by its host, and those in files by their server.

@@ -23,6 +23,9 @@ func (s *Store) Query(ctx context.Context, q api.RecordQuery) ([]Entry, error) {
 	}
 	var parts [][]Entry
 	for c := range class(classes) {
+		if q.Brief && c == routine {
+			continue
+		}
 		found, err := s.search(ctx, c, newFilter(q))
 		if err != nil {
 			return nil, fmt.Errorf("read history: %w", err)

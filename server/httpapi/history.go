@@ -37,6 +37,7 @@ func historyTable() []endpoint {
 		{name: "route", kind: kindName, about: "records of this route"},
 		{name: "since", kind: kindText, about: "records from then on: " + wantMoment},
 		{name: "until", kind: kindText, about: "records before then; as since"},
+		{name: "brief", kind: kindBool, about: "without the routine: starts, wakes, sleeps and new instances"},
 		{name: "limit", kind: kindUint, max: api.MaxRecordLimit, about: "the newest that many; default 200"},
 	}
 	return []endpoint{
@@ -69,7 +70,7 @@ func (s *Server) listRecords(c *call) (api.Records, error) {
 func (s *Server) recordQuery(c *call) (q api.RecordQuery, err error) {
 	q = api.RecordQuery{
 		Service: c.args.text("service"), ID: c.args.text("id"), Node: c.args.text("node"), Route: c.args.text("route"),
-		Limit: int(c.args.uint("limit")),
+		Brief: c.args.flag("brief"), Limit: int(c.args.uint("limit")),
 	}
 	if c.principal.Role != api.RoleAdmin {
 		if q.ID != "" && !c.principal.Sees(q.ID) {

@@ -161,7 +161,9 @@ func (c checks) Check(ctx context.Context, ref api.Ref, ep api.Endpoint, path st
 // hindrance names a full quota or a throttled log of an instance, and the cure.
 func (n *Node) hindrance(ref api.Ref) string {
 	var out []string
-	if quota := n.storage.Full(ref); quota > 0 {
+	if raised := n.storage.Waiting(ref); raised > 0 {
+		out = append(out, fmt.Sprintf("its storage quota of %s waits for its next start, as this server can't enlarge a mounted image: restart it", raised))
+	} else if quota := n.storage.Full(ref); quota > 0 {
 		out = append(out, fmt.Sprintf("it has used all of its storage quota of %s and can store nothing more: "+
 			"have it delete something, or raise storage_quota_mb", quota))
 	}

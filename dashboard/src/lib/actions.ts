@@ -40,11 +40,14 @@ export const move = (ref: Ref) =>
 export const changeSettings = (ref: Ref, body: object) =>
   on(ref, "Save", "has its new settings", () => call("PATCH", path(ref) + "/settings", { body }));
 
-/** Gives an instance twice what it has or may have, in whole MiB. */
-export function raiseQuota(ref: Ref, now: number): Action {
+/** Gives an instance twice what it has or may have, in whole MiB. A restart applies that at once, and ends the program's errors. */
+export function raiseQuota(ref: Ref, now: number, restarts: boolean): Action {
   const mib = Math.ceil((2 * now) / 2 ** 20);
   const quota = size(mib * 2 ** 20);
-  return on(ref, `Raise quota to ${quota}`, `may use ${quota}`, changeSettings(ref, { storage_quota: `${mib}MiB` }).run);
+  return on(ref, `Raise quota to ${quota}${restarts ? " and restart" : ""}`, `may use ${quota}`, async () => {
+    await changeSettings(ref, { storage_quota: `${mib}MiB` }).run();
+    if (restarts) await restart(ref).run();
+  });
 }
 
 function weight(object: string, to: number, run: Action["run"]): Action {

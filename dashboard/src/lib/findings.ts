@@ -26,6 +26,7 @@ export function findings(): Finding[] {
     ...(live.status.alerts ?? []).flatMap(ofAlert),
     ...full(instances),
     ...failed(instances),
+    ...hindered(instances),
     ...unknown(instances),
   ];
   return [...all.filter((f) => f.tone === "bad"), ...all.filter((f) => f.tone === "warn")];
@@ -89,16 +90,17 @@ const share = (i: Instance) => bytes(usageOf(i).disk) / (bytes(usageOf(i).quota)
 
 /** Returns what helps an instance whose disk is nearly full. */
 export function moreRoom(i: Instance): actions.Action[] {
-  return share(i) >= 0.8 ? [actions.raiseQuota(i, Math.max(bytes(usageOf(i).disk), bytes(usageOf(i).quota)))] : [];
+  const now = Math.max(bytes(usageOf(i).disk), bytes(usageOf(i).quota));
+  return share(i) >= 0.8 ? [actions.raiseQuota(i, now, share(i) >= 0.99 && !["asleep", "stopped"].includes(groupOf(i)))] : [];
 }
 
 function full(instances: Instance[]): Finding[] {
   return byService(
     instances.filter((i) => share(i) >= 0.8).sort((a, b) => share(b) - share(a)),
     (i) => ({
-      title: `The disk of ${nameOf(i)} is ${share(i) >= 1 ? "full" : "nearly full"}`,
+      title: `The disk of ${nameOf(i)} is ${share(i) >= 0.99 ? "full" : "nearly full"}`,
       reason: `It uses ${size(bytes(usageOf(i).disk))} of its quota of ${size(bytes(usageOf(i).quota))}`,
-      tone: share(i) >= 1 ? "bad" : "warn",
+      tone: share(i) >= 0.99 ? "bad" : "warn",
       actions: moreRoom(i),
       link: { label: "Details", href: links.instance(i) },
     }),
@@ -120,6 +122,15 @@ function failed(instances: Instance[]): Finding[] {
       link: { label: "Why?", href: links.instance(i) },
     }),
     (service, n) => ({ title: `${n} instances of ${service} have failed`, link: { label: "List them", href: links.instances({ service, state: "failed" }) } }),
+  );
+}
+
+/** An instance that runs has a reason if something holds it back. */
+function hindered(instances: Instance[]): Finding[] {
+  return byService(
+    instances.filter((i) => ["running", "degraded"].includes(standing(i)) && i.observed?.reason && share(i) < 0.8),
+    (i) => ({ title: `${nameOf(i)} is held back`, reason: reasonOf(i), tone: "warn", actions: [actions.restart(i)], link: { label: "Why?", href: links.instance(i) } }),
+    (service, n) => ({ title: `${n} instances of ${service} are held back`, link: { label: "List them", href: links.instances({ service, sort: "state" }) } }),
   );
 }
 

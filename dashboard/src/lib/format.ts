@@ -37,15 +37,16 @@ export function clock(time: Time | number): string {
 }
 
 export function errorShare({ requests = 0, errors = 0 }: Traffic = {}): string {
-  return requests ? `${number((100 * errors) / requests)} % of ${number(requests)} failed` : "no requests";
+  if (!requests) return "no requests";
+  return errors ? `${number((100 * errors) / requests)} % of ${number(requests)} failed` : `${number(requests)}, none failed`;
 }
 
 export type Tone = "good" | "quiet" | "warn" | "bad";
 
-/** Colours a share of a limit: at 80 % and at 100 %. */
+/** Colours a share of a limit: at 80 %, and when the rest is too small to use. */
 export function fullness(used: number, limit: number): Tone {
   if (!limit || used < 0.8 * limit) return "good";
-  return used < limit ? "warn" : "bad";
+  return used < 0.99 * limit ? "warn" : "bad";
 }
 
 /** Makes a sentence of a reason from the server. */

@@ -23,7 +23,7 @@ export function toneOf(i: Instance): Tone {
   const group = groupOf(i);
   if (group === "failed" || standing(i) === "lost") return "bad";
   if (group === "asleep" || group === "stopped") return "quiet";
-  return standing(i) === "running" ? "good" : "warn";
+  return standing(i) === "running" && !i.observed?.reason ? "good" : "warn";
 }
 
 const meanings: Record<string, string> = {

@@ -9,14 +9,17 @@
 
   let { of }: { of?: Ref } = $props();
 
-  /** A young server's graphs span this many steps, rather than hours of nothing. */
+  /** The graphs span at least this many minutes, and no more than there is to show. */
   const least = 30;
 
   const series = new Reading((signal) => get<Series>("/usage/series" + query({ service: of?.service, id: of?.id }), signal), () => live.usage, 10000);
   const points = $derived.by(() => {
     const all = series.value?.points ?? [];
     const first = all.findIndex((p) => p.requests || p.wakes || bytes(p.memory));
-    return all.slice(-Math.max(least, first < 0 ? 0 : all.length - first));
+    const shown = all.slice(-Math.max(least, first < 0 ? 0 : all.length - first));
+    const begin = Date.parse(shown[0]?.at ?? "") || live.now;
+    const missing = Math.max(0, least - shown.length);
+    return [...Array.from({ length: missing }, (_, i): Point => ({ at: new Date(begin - (missing - i) * 60_000).toISOString() })), ...shown];
   });
   const mean = { label: "mean", of: (p: Point) => p.latency };
 </script>

@@ -34,8 +34,8 @@
       <dd><Meter used={bytes(usage.disk)} limit={bytes(usage.disk_total)} /></dd>
       <dt>Processors</dt>
       <dd><Meter used={usage.cpu} limit={usage.cpus} format={number} /></dd>
-      <dt>Requests</dt>
-      <dd>{number(usage.rate)} a second; {errorShare(usage)}</dd>
+      <dt>Requests, 5 min</dt>
+      <dd>{errorShare(usage)}</dd>
       <dt>Certificates</dt>
       {#if certificateLeft === undefined}
         <dd class="dim">none in use</dd>

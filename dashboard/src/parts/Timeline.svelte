@@ -10,6 +10,8 @@
   let { of }: { of?: Ref } = $props();
 
   let limit = $state(10);
+  let routine = $state(false);
+  const brief = $derived(!of && !routine);
   // A record may follow its change by a moment, so the next figures bring it too.
   let behind = 0;
   let again = $state(0);
@@ -17,8 +19,8 @@
   $effect(() => void (live.usage && behind > 0 && (again = live.now + behind--)));
 
   const history = new Reading(
-    (signal) => get<Records>("/history" + query({ service: of?.service, id: of?.id, limit }), signal),
-    () => [live.changed, again, limit],
+    (signal) => get<Records>("/history" + query({ service: of?.service, id: of?.id, limit, brief: brief ? "true" : "" }), signal),
+    () => [live.changed, again, limit, brief],
     2000,
   );
   const records = $derived((history.value?.records ?? []).toReversed());
@@ -26,7 +28,10 @@
 </script>
 
 <section class="card" aria-labelledby="timeline">
-  <h2 id="timeline">{of ? "Timeline" : "Lately"}</h2>
+  <div class="row">
+    <h2 id="timeline" class="grow">{of ? "Timeline" : "Lately"}</h2>
+    {#if !of}<label><input type="checkbox" bind:checked={routine} /> With starts, wakes and sleeps</label>{/if}
+  </div>
   {#if history.problem}<p class="bad toned">{history.problem}</p>{/if}
   <ol class="plain">
     {#each records as r, i (i)}
@@ -38,7 +43,7 @@
           {:else if !of}
             {r.route ? `route ${r.route}` : (r.service ?? r.node)}
           {/if}
-          <strong class={["bad", { toned: grave.includes(r.kind) }]}>{r.kind.replaceAll("_", " ")}</strong>
+          <strong class={["bad", { toned: grave.includes(r.kind) }]}>{r.kind.replaceAll("_", " ")}</strong>{r.text ? ":" : ""}
           {r.text}
           {#if r.actor}<span class="dim">by {r.actor}</span>{/if}
         </span>

@@ -80,7 +80,7 @@
           <dt>Figures</dt>
           <dd>Its server has told none.</dd>
         {/if}
-        <Copies of={ref} />
+        {#if visitor.admin}<Copies of={ref} />{/if}
       </dl>
     </section>
   {/if}

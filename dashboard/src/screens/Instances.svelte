@@ -167,10 +167,10 @@
     color: var(--text);
   }
   .name {
-    width: min(22%, 45vw);
+    width: min(17rem, 48vw);
   }
   .disk {
-    width: 16%;
+    width: 10rem;
   }
   tbody :is(th, td) {
     padding-block: 0;
