@@ -166,6 +166,8 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 			} else if moved {
 				c.moved.Add(1)
 				continue
+			} else if conn.Flows() {
+				c.flush() // was left to the splice
 			}
 		}
 		piece, err := conn.Next()
@@ -179,7 +181,7 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 			return err
 		}
 		c.moved.Add(1)
-		if conn.Blocks() {
+		if conn.Blocks() && !(splices && conn.Flows()) {
 			c.flush() // before waiting for more
 		}
 	}

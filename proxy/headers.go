@@ -153,7 +153,7 @@ func (p *Proxy) trace(r *http.Request) provenance {
 
 // quoted escapes text for a quoted-string.
 func quoted(s string) string {
-	if strings.ContainsAny(s, `"\`) {
+	if strings.IndexByte(s, '"') >= 0 || strings.IndexByte(s, '\\') >= 0 {
 		s = strings.NewReplacer(`"`, `\"`, `\`, `\\`).Replace(s)
 	}
 	return s
@@ -165,6 +165,9 @@ func peerAddr(remote string) string {
 	i := strings.LastIndexByte(remote, ':')
 	if i < 0 {
 		return "unknown"
+	}
+	if remote[0] != '[' {
+		return remote[:i]
 	}
 	addr := strings.Trim(remote[:i], "[]")
 	if i := strings.IndexByte(addr, '%'); i >= 0 {

@@ -37,7 +37,7 @@
 
   // The tab's title and icon tell of trouble while people look at something else.
   const colour = $derived.by(() => {
-    if (!live.loaded || live.lostAt) return "gray";
+    if (!live.loaded || live.lostAt || live.resting) return "gray";
     return found.length || live.status.stale ? "crimson" : "seagreen";
   });
   $effect(() => {

@@ -108,5 +108,5 @@ test("a lost server, seen from another one and from itself", async ({ admin: pag
   expect(await clicks()).toBeLessThanOrEqual(5);
 
   await page.goto(`${cluster.one.url}/#/instance/notes:${victim.id}`);
-  await expect(region(page, "Timeline")).toContainText(/moved.*three/);
+  await expect(region(page, "Timeline")).toContainText(/moved:\s+from three to \w+: three is down/);
 });

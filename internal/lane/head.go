@@ -15,9 +15,10 @@ import (
 type field struct {
 	name, value string
 	omitted     bool
+	unchecked   bool // the value may hold line ends
 }
 
-// appendFields appends the fields of a header map. Their values are checked when they are sent.
+// appendFields appends the fields of a header map.
 func appendFields(fields []field, h http.Header) []field {
 	if len(h) == 0 {
 		return fields
@@ -27,7 +28,7 @@ func appendFields(fields []field, h http.Header) []field {
 			fields = append(fields, field{name: name, omitted: true})
 		}
 		for _, v := range values {
-			fields = append(fields, field{name: name, value: v, omitted: name == "" || !all(name, inName)})
+			fields = append(fields, field{name: name, value: v, unchecked: true, omitted: !httpguts.ValidHeaderFieldName(name)})
 		}
 	}
 	return fields
@@ -70,25 +71,21 @@ func appendStatus(b []byte, status int) []byte {
 
 func appendLines(b []byte, fields []field) []byte {
 	for i := range fields {
-		if f := &fields[i]; !f.omitted {
+		switch f := &fields[i]; {
+		case f.omitted:
+		case f.unchecked: // line ends become spaces, so that a value can't add a field
+			b = appendLine(b, f.name, lineEnds.Replace(textproto.TrimString(f.value)))
+		default:
 			b = appendLine(b, f.name, f.value)
 		}
 	}
 	return b
 }
 
-// appendLine appends a field. Line ends in the value become spaces, so that it can't add a field.
+var lineEnds = strings.NewReplacer("\r", " ", "\n", " ")
+
 func appendLine(b []byte, name, value string) []byte {
-	value = textproto.TrimString(value)
-	b = append(append(b, name...), ": "...)
-	at := len(b)
-	b = append(b, value...)
-	for i := at; i < len(b); i++ {
-		if b[i] == '\r' || b[i] == '\n' {
-			b[i] = ' '
-		}
-	}
-	return append(b, "\r\n"...)
+	return append(append(append(append(b, name...), ": "...), value...), "\r\n"...)
 }
 
 // inform sends an informational answer.

@@ -5,13 +5,14 @@ import (
 	"context"
 	"io"
 	"net/http"
-	"net/textproto"
 	"net/url"
 	"strconv"
 	"strings"
 	"sync"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/tenement-fleet/tenement/internal/httpfield"
 )
 
 // exchange is the objects of one request and its answer.
@@ -84,7 +85,7 @@ func (x *exchange) parseLine(line string) bool {
 	}
 	r := x.req
 	r.Method, r.RequestURI = method, target
-	if path, query, asks := strings.Cut(target, "?"); all(path, inPath) && all(query, inQuery) && asks == (query != "") {
+	if path, query, asks := strings.Cut(target, "?"); all(path, &inPath) && all(query, &inQuery) && asks == (query != "") {
 		x.url, r.URL = url.URL{Path: path, RawQuery: query}, &x.url
 		return true
 	}
@@ -94,18 +95,18 @@ func (x *exchange) parseLine(line string) bool {
 }
 
 func (x *exchange) parseField(line string) bool {
-	name, value, ok := strings.Cut(line, ":")
-	if !ok || name == "" || !all(name, inName) || !all(value, inValue) {
+	key, value, ok := httpfield.Parse(line)
+	if !ok {
 		return false
 	}
-	r, key := x.req, textproto.CanonicalMIMEHeaderKey(name)
-	value = textproto.TrimString(value)
-	earlier := r.Header[key]
-	switch key {
-	case "Host":
+	r := x.req
+	if key == "Host" {
 		first := r.Host == ""
 		r.Host = value
 		return first && value != "" && httpguts.ValidHostHeader(value)
+	}
+	earlier := r.Header[key]
+	switch key {
 	case "Connection":
 		r.Close = isClose(value)
 		if earlier != nil || !r.Close && value != "keep-alive" && value != "Keep-Alive" && value != "TE" && value != "keep-alive, TE" {
@@ -132,34 +133,18 @@ func (x *exchange) parseField(line string) bool {
 	return true
 }
 
-// The classes of bytes.
-const (
-	inPath  = 1 << iota // in a path that needs no escaping either way
-	inQuery             // in a query
-	inName              // in a field's name
-	inValue             // in a field's value
-)
-
-var classes = func() (table [256]uint8) {
-	for c := range table {
-		alnum := '0' <= c && c <= '9' || 'A' <= c && c <= 'Z' || 'a' <= c && c <= 'z'
-		for class, is := range map[uint8]bool{
-			inPath:  alnum || strings.ContainsRune("-_.~$&+,/:;=@", rune(c)),
-			inQuery: ' ' < c && c < 0x7f,
-			inName:  httpguts.IsTokenRune(rune(c)),
-			inValue: c == '\t' || ' ' <= c && c != 0x7f,
-		} {
-			if is {
-				table[c] |= class
-			}
-		}
+// inPath has the bytes of a path that need no escaping either way, inQuery those of an ordinary query.
+var inPath, inQuery = func() (path, query [256]bool) {
+	for c := range path {
+		path[c] = '0' <= c && c <= '9' || 'A' <= c && c <= 'Z' || 'a' <= c && c <= 'z' || strings.ContainsRune("-_.~$&+,/:;=@", rune(c))
+		query[c] = ' ' < c && c < 0x7f
 	}
-	return table
+	return path, query
 }()
 
-func all(s string, class uint8) bool {
+func all(s string, in *[256]bool) bool {
 	for i := range len(s) {
-		if classes[s[i]]&class == 0 {
+		if !in[s[i]] {
 			return false
 		}
 	}

@@ -171,9 +171,8 @@ func (w *Writer) send(p []byte) error {
 	if c.out = out[:0]; w.err != nil || len(out)+len(p) == 0 {
 		return w.err
 	}
-	if w.framed && !w.begun {
-		w.begun = true
-		c.noteAnswer(w.turn)
+	if w.framed {
+		w.noteBegun()
 	}
 	switch {
 	case len(p) == 0:
@@ -194,6 +193,13 @@ func (w *Writer) send(p []byte) error {
 		c.lose(w.turn)
 	}
 	return w.err
+}
+
+func (w *Writer) noteBegun() {
+	if !w.begun {
+		w.begun = true
+		w.conn.noteAnswer(w.turn)
+	}
 }
 
 // FlushError sends what was written; see [http.ResponseController].
@@ -218,7 +224,13 @@ func (w *Writer) Splice(src net.Conn, n int64) (moved int64, err error) {
 	if splices.Add(1) > maxSplices || !w.CanSplice() || w.length-w.written < n {
 		return 0, errors.ErrUnsupported
 	}
-	if err := w.FlushError(); err != nil {
+	_ = w.conn.body.Flush() // send repeats its error
+	w.frame(nil)
+	if c := w.conn; w.err == nil && w.written > 0 { // the body has begun, and shares a packet with its rest
+		w.noteBegun()
+		c.out = c.out[:copy(c.out, c.out[c.wire.WriteAhead(c.out):])]
+	}
+	if err := w.send(nil); err != nil {
 		return 0, err
 	}
 	moved, err = io.Copy(w.conn.wire.Conn, &io.LimitedReader{R: src, N: n})
@@ -290,10 +302,7 @@ func (w *Writer) finish() bool {
 	whole := w.length < 0 || w.written == w.length || w.req.Method == http.MethodHead || !hasBody(w.status)
 	goesOn := whole && !w.last
 	if goesOn && !c.pipelines && !w.deadline && w.err == nil && len(c.out) > 0 {
-		if !w.begun {
-			w.begun = true
-			c.noteAnswer(w.turn) // before Hold, which would keep a 100 Continue back
-		}
+		w.noteBegun() // before Hold, which would keep a 100 Continue back
 		c.wire.Hold(time.Time{})
 	}
 	if w.send(nil) != nil {

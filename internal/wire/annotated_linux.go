@@ -7,8 +7,6 @@ import (
 	"syscall"
 )
 
-const supported = true
-
 // These calls tell the race detector which memory the kernel touches, and that a read follows a write.
 
 func send(fd uintptr, p []byte) (int, syscall.Errno) { return transfer(syscall.Write, fd, p) }

@@ -7,8 +7,6 @@ import (
 	"unsafe"
 )
 
-const supported = true
-
 // The socket never blocks, so the scheduler is not told of these calls. They also pass by the file
 // layer, which read and write go through.
 

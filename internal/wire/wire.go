@@ -127,6 +127,15 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
+// WriteAhead writes as much of p as the socket takes at once, and returns how much that is. The kernel
+// keeps it back until the next write, for 200 ms at most. Nothing may be held.
+func (c *Conn) WriteAhead(p []byte) (n int) {
+	if c.raw != nil && len(p) > 0 {
+		_ = c.raw.Control(func(fd uintptr) { n = sendAhead(fd, p) }) // the next write meets an error too
+	}
+	return n
+}
+
 // Flush sends what is held.
 func (c *Conn) Flush() error {
 	if !c.unsent {

@@ -177,6 +177,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if s.draining.Load() {
 		w.Header().Set("Connection", "close") // net/http sends GOAWAY for it in HTTP/2
 	}
+	if _, ok := w.(*lane.Writer); ok {
+		s.inner.ServeHTTP(w, r)
+		return
+	}
 	var sock *socket
 	switch c := r.Context().Value(connKey{}).(type) {
 	case *socket:

@@ -39,6 +39,7 @@ type Conn struct {
 	nc        net.Conn
 	wire      *wire.Conn // nc, or what is under its TLS; nil if there is no socket
 	asked     bool       // the wire holds or has held the present request
+	filled    bool       // the read of the head has filled the buffer
 	raw       syscall.RawConn
 	br        *bufio.Reader
 	pool      *Pool
@@ -177,18 +178,27 @@ const (
 	maxSplice = 1 << 20
 )
 
+// Flows reports whether a splice is next, and the head has filled the connection's buffer together with
+// the last piece. More of the body has then very likely arrived.
+func (c *Conn) Flows() bool { return c.br.Buffered() > 0 && c.filled && c.splices() }
+
+func (c *Conn) splices() bool {
+	b := &c.body
+	return b.framing == byLength && b.remain >= minSplice && c.br.Buffered() == b.taken && c.nc == c.wire
+}
+
 // Splice gives the next piece of the body to a Splicer, in the place of [Conn.Next]. It returns false if
 // the piece has to go through Next.
 func (c *Conn) Splice(to Splicer) (bool, error) {
 	b := &c.body
-	if b.framing != byLength || b.remain < minSplice || c.br.Buffered() > b.taken || c.nc != c.wire {
+	if !c.splices() {
 		return false, nil
 	}
 	n, err := to.Splice(c.wire.Release(), min(b.remain, maxSplice))
 	if n == 0 && errors.Is(err, errors.ErrUnsupported) {
 		return false, nil
 	}
-	b.remain -= n
+	b.remain, c.filled = b.remain-n, false
 	if b.ended = b.remain == 0; err != nil {
 		return true, bodyError(err)
 	}

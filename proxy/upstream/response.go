@@ -2,6 +2,7 @@ package upstream
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/tenement-fleet/tenement/internal/httpfield"
 )
 
 // Response is the head of a response. It is valid until the next one is read from its connection.
@@ -83,7 +86,7 @@ func (c *Conn) ReadResponse(method string) (*Response, error) {
 	} else if err != nil {
 		return nil, headError(err, 0)
 	}
-	text, err := c.readBlock()
+	text, err := c.readHead()
 	if err != nil {
 		return nil, err
 	}
@@ -106,6 +109,21 @@ func (c *Conn) ReadResponse(method string) (*Response, error) {
 		c.startBody(byClose, 0)
 	}
 	return r, nil
+}
+
+var headEnd = []byte("\n\r\n")
+
+// readHead is readBlock, without a copy of each line if the whole head has arrived.
+func (c *Conn) readHead() (string, error) {
+	p, _ := c.br.Peek(c.br.Buffered())
+	c.filled = len(p) == readerSize
+	end := bytes.Index(p, headEnd)
+	if end < 0 || p[0] != 'H' || bytes.Contains(p[:end+1], []byte("\n\n")) {
+		return c.readBlock()
+	}
+	text := string(p[:end+len(headEnd)])
+	_, _ = c.br.Discard(len(text)) // was peeked, so it is there
+	return text, nil
 }
 
 // readBlock reads lines up to and including an empty one.
@@ -204,6 +222,7 @@ func (r *Response) readFraming(minor byte) error {
 	all := r.fields
 	r.fields = r.fields[:0]
 	var nominating []string
+	var length string
 	for _, f := range all {
 		switch f.key {
 		case "Connection":
@@ -226,6 +245,7 @@ func (r *Response) readFraming(minor byte) error {
 			if err := r.setLength(f.value); err != nil {
 				return err
 			}
+			length = f.value
 			continue
 		case "Upgrade":
 			r.Upgrade = f.value
@@ -246,7 +266,10 @@ func (r *Response) readFraming(minor byte) error {
 		r.Length, r.lengths, r.keepAlive = -1, 0, false
 	}
 	if r.lengths > 0 {
-		r.fields = append(r.fields, field{"Content-Length", strconv.FormatInt(r.Length, 10)})
+		if length[0] == '0' { // may be padded
+			length = strconv.FormatInt(r.Length, 10)
+		}
+		r.fields = append(r.fields, field{"Content-Length", length})
 	}
 	Nominated(nominating, r.drop)
 	return nil
@@ -280,17 +303,22 @@ func parseFields(fields []field, text string) ([]field, error) {
 		if line == "" {
 			return fields, nil
 		}
-		name, value, ok := strings.Cut(line, ":")
-		value = textproto.TrimString(value)
-		if !ok || !httpguts.ValidHeaderFieldName(name) || !httpguts.ValidHeaderFieldValue(value) {
+		key, value, ok := httpfield.Parse(line)
+		if !ok {
+			key, value, ok = httpfield.Parse(strings.TrimRight(line, "\r \t")) // CR CR LF, from a file in text mode
+		}
+		if !ok {
 			return nil, fmt.Errorf("field %.40q", line)
 		}
-		fields = append(fields, field{textproto.CanonicalMIMEHeaderKey(name), value})
+		fields = append(fields, field{key, value})
 	}
 }
 
 // cutLine cuts text after its first line, which is returned without its end.
 func cutLine(text string) (line, rest string) {
-	line, rest, _ = strings.Cut(text, "\n")
+	line = text
+	if i := strings.IndexByte(text, '\n'); i >= 0 {
+		line, rest = text[:i], text[i+1:]
+	}
 	return strings.TrimSuffix(line, "\r"), rest
 }

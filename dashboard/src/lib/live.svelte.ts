@@ -25,6 +25,8 @@ class Live {
   loaded = $state(false);
   /** The time of the last word from a server that has gone silent; 0 while it speaks. */
   lostAt = $state(0);
+  /** The tab is hidden and has no stream. */
+  resting = $state(false);
   /** The server's time, so that a wrong clock of the reader falsifies no age. */
   now = $state(Date.now());
 
@@ -45,15 +47,35 @@ class Live {
   follow(): () => void {
     this.#connect();
     const drawing = setInterval(() => this.#draw(), drawEvery);
-    // A browser has six connections to a host over HTTP/1.1, so hidden tabs give theirs back.
-    const shown = () => (document.hidden ? this.#close() : this.#connect());
-    document.addEventListener("visibilitychange", shown);
+    const end = new AbortController();
+    this.#shareConnections(end.signal);
     return () => {
-      document.removeEventListener("visibilitychange", shown);
+      end.abort();
       clearInterval(drawing);
       this.#close();
       [this.loaded, this.lostAt, this.status, this.usage] = [false, 0, {}, undefined];
     };
+  }
+
+  /** A browser has six connections to a host over HTTP/1.1. So of the hidden tabs only one keeps its stream. */
+  #shareConnections(signal: AbortSignal) {
+    let hidden: AbortController | undefined;
+    const adapt = () => {
+      hidden?.abort();
+      if (!document.hidden) return void (this.resting && this.#connect());
+      const own = (hidden = new AbortController());
+      const over = AbortSignal.any([signal, own.signal]);
+      this.#close();
+      this.resting = true;
+      const keep = () => {
+        if (over.aborted) return;
+        this.#connect();
+        return new Promise((release) => over.addEventListener("abort", release));
+      };
+      navigator.locks.request("events", { signal: over }, keep).catch(() => {}); // it was shown before its turn
+    };
+    document.addEventListener("visibilitychange", adapt, { signal });
+    if (document.hidden) adapt();
   }
 
   #close() {
@@ -65,6 +87,7 @@ class Live {
 
   #connect() {
     this.#close();
+    this.resting = false;
     const stream = (this.#stream = new EventSource("/api/events?with=status,usage"));
     const on = <T>(name: string, take: (data: T) => void) =>
       stream.addEventListener(name, (event) => {

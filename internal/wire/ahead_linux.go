@@ -1,0 +1,10 @@
+package wire
+
+import "syscall"
+
+const supported = true
+
+func sendAhead(fd uintptr, p []byte) int {
+	n, _ := syscall.SendmsgN(int(fd), p, nil, nil, syscall.MSG_MORE|syscall.MSG_DONTWAIT|syscall.MSG_NOSIGNAL)
+	return max(0, n)
+}
