@@ -81,6 +81,7 @@ func collect(t *testing.T) []licence {
 		}
 	}
 	add(ownName, "../../LICENSE")
+	add("the dashboard's libraries", "../../server/dashboard/dist/assets/licenses.txt")
 	for _, p := range dependencies(t) {
 		name, any := p.Module.Path+" "+p.Module.Version, false
 		for dir := p.Dir; len(dir) >= len(p.Module.Dir); dir = filepath.Dir(dir) {

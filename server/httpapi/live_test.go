@@ -95,6 +95,7 @@ func TestStatusEvents(t *testing.T) {
 		var stale, alarmed atomic.Bool
 		f := newFixture(t, func(c *Config) {
 			c.Stale = func() (time.Time, bool) { return time.Time{}, stale.Load() }
+			c.Seeing.Usage = nil
 			c.Seeing.Alerts = func(context.Context) []api.Alert {
 				if alarmed.Load() {
 					return []api.Alert{{Summary: "fire"}}

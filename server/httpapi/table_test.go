@@ -240,7 +240,7 @@ func TestTableIsComplete(t *testing.T) {
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)
 	}
-	if want := []string{"listLogs", "streamLogs", "streamEvents", "listRecords", "listInstances", "getInstance", "getHealth", "getStorage", "listStorage", "createTicket", "getUsage", "getUsageSeries", "pushMetric"}; !slices.Equal(tenant, want) {
+	if want := []string{"listLogs", "streamLogs", "streamEvents", "listRecords", "listInstances", "getInstance", "getHealth", "getStorage", "listStorage", "getUsage", "getUsageSeries", "createTicket", "pushMetric"}; !slices.Equal(tenant, want) {
 		t.Errorf("open to tenants: %q, want %q", tenant, want)
 	}
 	if want := []string{
