@@ -70,7 +70,8 @@ func (c *collector) addProtobuf(body []byte) error {
 		for _, s := range rs.GetScopeSpans()[0].GetSpans() {
 			out := span{
 				hex.EncodeToString(s.GetTraceId()), hex.EncodeToString(s.GetSpanId()), hex.EncodeToString(s.GetParentSpanId()),
-				s.GetTraceState(), s.GetName(), s.GetStartTimeUnixNano(), s.GetEndTimeUnixNano(), map[string]string{},
+				s.GetTraceState(), s.GetName(), s.GetStartTimeUnixNano(), s.GetEndTimeUnixNano(),
+				map[string]string{},
 			}
 			for _, kv := range slices.Concat(rs.GetResource().GetAttributes(), s.GetAttributes()) {
 				out.attributes[kv.GetKey()] = kv.GetValue().GetStringValue()

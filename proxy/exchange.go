@@ -160,16 +160,6 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 	}
 	splices := c.lane != nil && resp.Length > 0 && c.lane.CanSplice()
 	for {
-		if splices {
-			if moved, err := conn.Splice(c.lane); err != nil {
-				return err
-			} else if moved {
-				c.moved.Add(1)
-				continue
-			} else if conn.Flows() {
-				c.flush() // was left to the splice
-			}
-		}
 		piece, err := conn.Next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -181,7 +171,13 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 			return err
 		}
 		c.moved.Add(1)
-		if conn.Blocks() && !(splices && conn.Flows()) {
+		for more := splices; more; {
+			if more, err = conn.Splice(c.lane); err != nil {
+				return fmt.Errorf("%w: %w", errClientGone, err)
+			}
+			c.moved.Add(1)
+		}
+		if conn.Blocks() {
 			c.flush() // before waiting for more
 		}
 	}

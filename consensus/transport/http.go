@@ -71,7 +71,7 @@ func (t *Transport) newHTTPServer() *http.Server {
 }
 
 func (t *Transport) newLanes() *lane.Server {
-	return lane.New(lane.Config{HTTP: t.httpServer, Pass: func(nc net.Conn, early []byte) {
+	return lane.New(lane.Config{HTTP: t.httpServer, Pass: func(nc net.Conn, early []byte, _ bool) {
 		t.httpQueue.put(&resumed{Conn: nc.(*tls.Conn), early: early})
 	}})
 }

@@ -33,7 +33,6 @@ func (c *conn) begin(x *exchange) {
 	c.turn++
 	c.cancel = x.cancel
 	x.writer.turn, x.writer.last = c.turn, c.unwanted()
-	c.followed = c.start < c.end
 	if c.news != 0 {
 		c.doubt()
 	}
@@ -49,28 +48,27 @@ func (c *conn) conclude() bool {
 
 // doubt acts on the end of the client's side during a request. It needs mu.
 func (c *conn) doubt() {
-	turn, patience := c.turn, c.server.cfg.Patience
-	switch {
-	case c.news&epoll.Broken != 0:
+	turn := c.turn
+	if c.news&epoll.Broken != 0 {
 		go c.lose(turn)
-	case c.followed: // the end comes after a later request
-	case patience == 0:
-		go c.lose(turn)
-	default:
-		time.AfterFunc(patience, func() { c.probe(turn) })
+	} else {
+		time.AfterFunc(c.server.cfg.Patience, func() { c.probe(turn) })
 	}
 }
 
+// maxFarewell is the size of the alert with which a client ends TLS.
+const maxFarewell = 31
+
 // probe sends a 100 Continue to a client that sends no more. One that has gone resets the connection.
-// Within an answer that is impossible, and the client counts as gone.
+// Within an answer that is impossible, and the client counts as gone unless it has sent another request.
 func (c *conn) probe(turn uint64) {
 	c.sending.Lock()
-	asked := c.answered < turn
+	asked := c.answered < turn && c.server.cfg.Patience > 0
 	if asked {
 		_, _ = io.WriteString(c.nc, stillThere) // a failure comes as news
 	}
 	c.sending.Unlock()
-	if !asked {
+	if unread := c.wire.Unread(); !asked && (unread == 0 || c.tls != nil && unread <= maxFarewell) {
 		c.lose(turn)
 	}
 }

@@ -64,7 +64,6 @@ type conn struct {
 	turn      uint64             // counts the requests
 	cancel    context.CancelFunc // of the present request
 	waiter    Aborter            // see [Writer.Watch]
-	followed  bool               // by another request, which has arrived
 	left      bool               // the client has gone
 	expiry    *time.Timer        // while parked
 	dismissed chan struct{}      // made by dismiss, and closed with the connection
@@ -117,7 +116,7 @@ func (c *conn) run() {
 	c.server.awake.Add(-1)
 	switch {
 	case next == pass && c.quit():
-		c.server.cfg.Pass(c.nc, early)
+		c.server.cfg.Pass(c.nc, early, c.turn > 0)
 	case next == hijacked, next == park && c.park():
 	default:
 		c.close()
@@ -196,11 +195,16 @@ func (c *conn) awaitBody(size int) bool {
 	}
 	c.start, c.end = 0, copy(c.in[:], c.in[c.start:c.end])
 	_ = c.wire.SetReadDeadline(time.Now().Add(lateBody))
-	for c.end < size {
+	for patient := false; c.end < size; {
 		n, err := c.nc.Read(c.in[c.end:])
-		if c.end += n; err != nil {
+		if c.end += n; err == nil {
+			continue
+		}
+		if patient || !c.server.closing.Load() {
 			break // net/http will meet a lasting error too
 		}
+		patient = true // net/http takes no connection any more
+		_ = c.wire.SetReadDeadline(time.Now().Add(c.server.cfg.HTTP.ReadHeaderTimeout))
 	}
 	return c.end >= size
 }
@@ -345,17 +349,5 @@ func (c *conn) close() {
 func (c *conn) noteLeft() {
 	if left := c.server.cfg.Left; left != nil {
 		left()
-	}
-}
-
-// cut ends the connection whatever it does.
-func (c *conn) cut() {
-	c.mu.Lock()
-	turn, over := c.turn, c.state == gone
-	c.news |= epoll.Broken
-	c.mu.Unlock()
-	if !over {
-		_ = c.wire.Close() // below TLS, whose farewell could wait for the client
-		c.lose(turn)
 	}
 }

@@ -127,7 +127,7 @@ func TestClientGoes(t *testing.T) {
 				ended <- r.Context().Err()
 			}, func(cfg *Config) { cfg.Patience = c.patience })
 			client := p.dial(t)
-			client.say(get("/"))
+			client.say("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx\r\n") // more than the request
 			<-began
 			c.leave(client)
 			if err := <-ended; !errors.Is(err, context.Canceled) {
@@ -136,6 +136,29 @@ func TestClientGoes(t *testing.T) {
 			eventually(t, "the connection is closed", func() bool { return p.left.Load() == 1 })
 		})
 	}
+}
+
+// TestEndAfterAnotherRequest: a client that has sent its next request has not gone.
+func TestEndAfterAnotherRequest(t *testing.T) {
+	began, goOn := make(chan *Writer), make(chan struct{})
+	p := newPort(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/1" {
+			w.(http.Flusher).Flush()
+			began <- w.(*Writer)
+			<-goOn
+		}
+		echo(w, r)
+	})
+	c := p.dial(t)
+	c.say(get("/1"))
+	w := <-began
+	c.say(get("/2"))
+	_ = c.CloseWrite()
+	eventually(t, "the request has arrived", func() bool { return w.conn.wire.Unread() > 0 })
+	w.conn.probe(w.turn)
+	close(goOn)
+	c.want(200, "/1")
+	c.want(200, "/2")
 }
 
 // TestWhatOutlivesAHandler: a handler's leftovers reach neither the next request nor its answer.
@@ -214,6 +237,29 @@ func TestDrain(t *testing.T) {
 	}
 	if err := <-drained; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestDrainWaitsForALateBody(t *testing.T) {
+	p := newPort(t, echo)
+	var c *client
+	eventually(t, "the drain begins while a lane waits for a body", func() bool {
+		c = p.dial(t)
+		passed := p.passed.Load()
+		c.say("POST /a HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\n")
+		eventually(t, "the head is read", func() bool { return p.count(busy) == 1 || p.passed.Load() > passed })
+		return p.passed.Load() == passed
+	})
+	passed := p.passed.Load()
+	p.stop()
+	if p.passed.Load() > passed || p.count(busy) == 0 {
+		t.Skip("skipped: the machine has paused for longer than a lane waits")
+	}
+	began := time.Now()
+	eventually(t, "the usual wait is over", func() bool { return time.Since(began) > 2*lateBody })
+	c.say("x")
+	if res := c.want(200, "/ax"); !res.Close {
+		t.Error("the answer is not a draining lane's")
 	}
 }
 

@@ -33,7 +33,7 @@ func newPort(t testing.TB, h http.HandlerFunc, change ...func(*Config)) *port {
 	cfg := Config{
 		HTTP:     &http.Server{Handler: h, ReadHeaderTimeout: time.Minute, IdleTimeout: time.Minute, ErrorLog: log.New(io.Discard, "", 0)},
 		Patience: time.Hour, Left: func() { p.left.Add(1) },
-		Pass: func(nc net.Conn, early []byte) {
+		Pass: func(nc net.Conn, early []byte, _ bool) {
 			p.passed.Add(1)
 			p.give(&resumed{nc.(*wire.Conn).Conn.(halfCloser), early})
 		},

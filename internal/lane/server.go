@@ -22,8 +22,9 @@ import (
 type Config struct {
 	// HTTP gives Handler and ErrorLog. It must have a ReadHeaderTimeout and an IdleTimeout.
 	HTTP *http.Server
-	// Pass gives a connection to net/http, which has to read the early bytes first.
-	Pass func(nc net.Conn, early []byte)
+	// Pass gives a connection to net/http, which has to read the early bytes first. Used says that
+	// the lane has served a request on it.
+	Pass func(nc net.Conn, early []byte, used bool)
 	// Left is called when a connection that was not passed has been closed or hijacked. It may be nil.
 	Left func()
 	// Patience is how long a client that sends no more is left without an answer, before a 100 Continue
@@ -62,12 +63,13 @@ func (s *Server) Take(ctx context.Context, nc net.Conn) bool {
 		c.tls = new(tc.ConnectionState())
 	}
 	c.idleEnd = time.Now().Add(s.cfg.HTTP.ReadHeaderTimeout)
+	c.wire.OnClose(func() { c.hear(epoll.Broken) })
 	if !s.add(c) {
 		c.wire.Release()
 		return false
 	}
 	s.awake.Add(1)
-	go c.run()
+	go c.run() //nolint:contextcheck // c has it
 	return true
 }
 
@@ -184,7 +186,7 @@ func (s *Server) stop() {
 func (s *Server) Close() {
 	s.stop()
 	for _, c := range s.all() {
-		c.cut()
+		_ = c.wire.Close() // below TLS, whose farewell could wait for the client
 	}
 	s.mu.Lock()
 	if s.news != nil {

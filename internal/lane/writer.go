@@ -217,7 +217,7 @@ func (w *Writer) Flush() { _ = w.FlushError() }
 
 var splices atomic.Int32
 
-// Splice lets the kernel move n bytes of the body from a TCP or unix socket. It returns
+// Splice lets the kernel move n bytes of the body that have arrived on a TCP or unix socket. It returns
 // errors.ErrUnsupported, and has done nothing, if they have to go through Write.
 func (w *Writer) Splice(src net.Conn, n int64) (moved int64, err error) {
 	defer splices.Add(-1)
@@ -226,7 +226,7 @@ func (w *Writer) Splice(src net.Conn, n int64) (moved int64, err error) {
 	}
 	_ = w.conn.body.Flush() // send repeats its error
 	w.frame(nil)
-	if c := w.conn; w.err == nil && w.written > 0 { // the body has begun, and shares a packet with its rest
+	if c := w.conn; w.err == nil { // what is collected shares a packet with what follows
 		w.noteBegun()
 		c.out = c.out[:copy(c.out, c.out[c.wire.WriteAhead(c.out):])]
 	}

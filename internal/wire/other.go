@@ -7,6 +7,7 @@ import "syscall"
 // Here a Conn is never engaged.
 const supported = false
 
+func unread(uintptr) int                           { return 0 }
 func sendAhead(uintptr, []byte) int                { return 0 }
 func send(uintptr, []byte) (int, syscall.Errno)    { return 0, syscall.EINVAL }
 func receive(uintptr, []byte) (int, syscall.Errno) { return 0, syscall.EINVAL }

@@ -33,6 +33,7 @@ type Conn struct {
 	until   time.Time // the read deadline
 	armed   time.Time // the poller's read deadline: never later than until
 	soon    bool      // armed is within recheck
+	closed  func()
 
 	// The present Read.
 	out, in []byte
@@ -94,10 +95,38 @@ func (c *Conn) Release() net.Conn {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.engaged {
-		c.engaged, c.held = false, nil
+		c.engaged, c.held, c.closed = false, nil, nil
 		c.arm(c.until)
 	}
 	return c.Conn
+}
+
+// OnClose has f called after each Close, until Release. An epoll set says nothing of a socket that this
+// process closes.
+func (c *Conn) OnClose(f func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = f
+}
+
+// Close implements net.Conn.
+func (c *Conn) Close() error {
+	err := c.Conn.Close()
+	c.mu.Lock()
+	closed := c.closed
+	c.mu.Unlock()
+	if closed != nil {
+		closed()
+	}
+	return err
+}
+
+// Unread returns how many bytes wait in the socket; 0 if that is not known.
+func (c *Conn) Unread() (n int) {
+	if c.raw != nil {
+		_ = c.raw.Control(func(fd uintptr) { n = unread(fd) })
+	}
+	return n
 }
 
 // Hold keeps what is written from now on, until the next Read or Flush sends it. That must be the end of
@@ -173,8 +202,8 @@ func (c *Conn) sendRest() error {
 		return nil
 	}
 	if !c.limit.IsZero() {
-		_ = c.Conn.SetWriteDeadline(c.limit) // fails only on a closed connection
-		defer func() { _ = c.Conn.SetWriteDeadline(time.Time{}) }()
+		_ = c.SetWriteDeadline(c.limit) // fails only on a closed connection
+		defer func() { _ = c.SetWriteDeadline(time.Time{}) }()
 	}
 	n, err := c.Conn.Write(out)
 	c.unsent = c.unsent && n == 0
@@ -266,7 +295,7 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 
 // SetDeadline implements net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
-	return errors.Join(c.SetReadDeadline(t), c.Conn.SetWriteDeadline(t))
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
 // earlier returns the earlier one of a deadline, which may be zero, and a time.

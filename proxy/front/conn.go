@@ -39,6 +39,7 @@ type http1 struct {
 	watch lengthWatch
 	half  halfClosed
 	early []byte // what a lane has read
+	used  bool   // a lane has served a request
 }
 
 func (s *Server) newHTTP1(sock *socket, early []byte) *http1 {

@@ -186,7 +186,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case *socket:
 		sock = c
 	case *http1:
-		sock = c.sock
+		if sock = c.sock; c.used && r.ProtoMajor == 2 { // net/http took the connection for a new one
+			_ = sock.Close()
+			panic(http.ErrAbortHandler)
+		}
 		if r.ProtoMajor == 1 && r.ProtoMinor == 0 {
 			c.half.state.Store(noAnswerOld)
 		}

@@ -187,7 +187,7 @@ func (g *greeting) finish(nc net.Conn, err error) {
 		_ = g.sock.Close() // nothing more can be said
 		s.closedOne()
 	} else if !s.toLane(nc) {
-		s.toHTTP(nc, nil)
+		s.toHTTP(nc, nil, false)
 	}
 }
 

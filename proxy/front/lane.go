@@ -20,8 +20,12 @@ func (s *Server) toLane(nc net.Conn) bool {
 }
 
 // toHTTP gives net/http a connection of which the early bytes were read.
-func (s *Server) toHTTP(nc net.Conn, early []byte) {
-	if s.greeted.pass(s.watched(nc, early)) != nil {
+func (s *Server) toHTTP(nc net.Conn, early []byte, used bool) {
+	nc = s.watched(nc, early)
+	if c, ok := recordOf(nc).(*http1); ok {
+		c.used = used
+	}
+	if s.greeted.pass(nc) != nil {
 		_ = nc.Close() // the port is closing
 		s.closedOne()
 	}

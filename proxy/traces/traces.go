@@ -78,7 +78,7 @@ func Open(ctx context.Context, cfg Config) (*Tracer, error) {
 			Name: "tenement_traces_dropped_total", Help: "Requests whose spans were wanted and did not reach the collector.",
 		}, []string{"reason"}),
 	}
-	t.sampler.Sampling, t.limited = cfg.Sampling, t.dropped.WithLabelValues("limit")
+	t.Sampling, t.limited = cfg.Sampling, t.dropped.WithLabelValues("limit")
 	t.dropped.WithLabelValues("queue")
 	t.dropped.WithLabelValues("collector")
 	for _, c := range []prometheus.Collector{t.sent, t.dropped} {

@@ -63,7 +63,8 @@ func TestSample(t *testing.T) {
 
 func TestWakesAreCapped(t *testing.T) {
 	s, now := newSampler(Sampling{Wakes: 2}), time.Now()
-	if !s.SampleWake(now) || !s.SampleWake(now) || s.SampleWake(now) || s.SampleWake(now.Add(-time.Second)) || testutil.ToFloat64(s.limited) != 2 {
+	first, second := s.SampleWake(now), s.SampleWake(now)
+	if !first || !second || s.SampleWake(now) || s.SampleWake(now.Add(-time.Second)) || testutil.ToFloat64(s.limited) != 2 {
 		t.Error("not exactly two wakes are traced")
 	}
 }

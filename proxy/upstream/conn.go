@@ -39,7 +39,6 @@ type Conn struct {
 	nc        net.Conn
 	wire      *wire.Conn // nc, or what is under its TLS; nil if there is no socket
 	asked     bool       // the wire holds or has held the present request
-	filled    bool       // the read of the head has filled the buffer
 	raw       syscall.RawConn
 	br        *bufio.Reader
 	pool      *Pool
@@ -172,37 +171,27 @@ type Splicer interface {
 	Splice(src net.Conn, n int64) (int64, error)
 }
 
-// The bounds of one splice: less is not worth a pipe, and more would hide a slow client's progress.
-const (
-	minSplice = 32 << 10
-	maxSplice = 1 << 20
-)
+// minSplice is the least that is worth a pipe.
+const minSplice = 16 << 10
 
-// Flows reports whether a splice is next, and the head has filled the connection's buffer together with
-// the last piece. More of the body has then very likely arrived.
-func (c *Conn) Flows() bool { return c.br.Buffered() > 0 && c.filled && c.splices() }
-
-func (c *Conn) splices() bool {
-	b := &c.body
-	return b.framing == byLength && b.remain >= minSplice && c.br.Buffered() == b.taken && c.nc == c.wire
-}
-
-// Splice gives the next piece of the body to a Splicer, in the place of [Conn.Next]. It returns false if
-// the piece has to go through Next.
+// Splice gives a Splicer as much of the body as has arrived, in the place of [Conn.Next]. It never waits
+// for the backend, so its errors are the Splicer's. It returns false if the next piece has to go through Next.
 func (c *Conn) Splice(to Splicer) (bool, error) {
 	b := &c.body
-	if !c.splices() {
+	if b.framing != byLength || b.remain < minSplice || c.br.Buffered() > b.taken || c.nc != c.wire {
 		return false, nil
 	}
-	n, err := to.Splice(c.wire.Release(), min(b.remain, maxSplice))
+	arrived := min(b.remain, int64(c.wire.Unread()))
+	if arrived < minSplice {
+		return false, nil
+	}
+	n, err := to.Splice(c.wire.Release(), arrived)
 	if n == 0 && errors.Is(err, errors.ErrUnsupported) {
 		return false, nil
 	}
-	b.remain, c.filled = b.remain-n, false
-	if b.ended = b.remain == 0; err != nil {
-		return true, bodyError(err)
-	}
-	return true, nil
+	b.remain -= n
+	b.ended = b.remain == 0
+	return true, err
 }
 
 // body is the state of the response's body.

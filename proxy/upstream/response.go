@@ -116,7 +116,6 @@ var headEnd = []byte("\n\r\n")
 // readHead is readBlock, without a copy of each line if the whole head has arrived.
 func (c *Conn) readHead() (string, error) {
 	p, _ := c.br.Peek(c.br.Buffered())
-	c.filled = len(p) == readerSize
 	end := bytes.Index(p, headEnd)
 	if end < 0 || p[0] != 'H' || bytes.Contains(p[:end+1], []byte("\n\n")) {
 		return c.readBlock()

@@ -13,9 +13,10 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
+const kindTest api.AlertKind = "test"
+
 const (
-	kindTest   api.AlertKind = "test"
-	timeLayout               = "2006-01-02 15:04 UTC"
+	timeLayout = "2006-01-02 15:04 UTC"
 
 	maxLines     = 10 // of each part of a text
 	maxInWebhook = 50

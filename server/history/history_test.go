@@ -251,7 +251,8 @@ func TestRolloutStepsHaveTheirActor(t *testing.T) {
 	running := api.Report{Ref: api.Ref{Service: "app", ID: "a"}, Observed: api.Observed{State: api.StateRunning, Generation: 1, ServiceRevision: 2}}
 	replay(t, s, []state.Command{
 		describe("n1", state.StateVersion), service("run", nil, 0), instance, place("n1", 1, "new"),
-		{Report: &state.Report{Node: "id-n1", Reports: []api.Report{running}}}, next, pause,
+		{Report: &state.Report{Node: "id-n1", Reports: []api.Report{running}}},
+		next, pause,
 	})
 	want := []string{"changed service app: command ann", "rollout revision 6: command ann", "rollout revision 6 is paused bob"}
 	if got := lines(t, s, api.RecordQuery{Service: "app", Limit: 3}); !slices.Equal(got, want) {

@@ -32,7 +32,7 @@ type sample struct {
 // anything that the program serves.
 func parseSample(line string) (s sample, err error) {
 	if line[0] == '{' {
-		return s, errors.New("a name is in quotes; want names of a-z, A-Z, 0-9, _ and :")
+		return s, errors.New("a name is in quotes; want names of ':', '_', a-z, A-Z and 0-9")
 	}
 	end := strings.IndexAny(line, "{"+blanks)
 	if end < 0 || !api.ValidMetricName(line[:end]) {

@@ -59,7 +59,7 @@ func (own ownNames) admits(f family) bool {
 		if reserved(name) {
 			return false
 		}
-		if o, ok := own[name]; ok && o != f && !(o.kind.scalar() && f.kind.scalar()) {
+		if o, ok := own[name]; ok && o != f && (!o.kind.scalar() || !f.kind.scalar()) {
 			return false
 		}
 	}

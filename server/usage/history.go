@@ -30,7 +30,7 @@ type Figures struct {
 
 // add adds the figures of another thing in the same step.
 func (f *Figures) add(o Figures) {
-	f.Counts.Add(o.Counts)
+	f.Add(o.Counts)
 	f.CPU, f.Memory = f.CPU+o.CPU, f.Memory+o.Memory
 	if o.Latencies != nil {
 		if f.Latencies == nil {

@@ -46,7 +46,7 @@ func save(size int) error {
 	if err != nil {
 		return err
 	}
-	defer f.Close()
+	defer f.Close() //nolint:errcheck // Sync has told
 	if _, err := f.Write(make([]byte, size)); err != nil {
 		return err
 	}
