@@ -165,6 +165,7 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 			break
 		}
 		if err != nil {
+			c.flush() // the client gets what has come, and then sees the answer break off
 			return err
 		}
 		if err := c.write(piece); err != nil {

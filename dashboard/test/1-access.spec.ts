@@ -64,7 +64,7 @@ test("a tenant sees its own instance only, until its token is revoked", async ({
 
   await page.goto(`${cluster.one.url}/#/instance/notes:bob`);
   await expect(page.getByText("There is no such instance")).toBeVisible();
-  await expect(page.getByRole("log")).toHaveText("No output.");
+  await expect(page.getByRole("log")).toHaveCount(0);
 
   await cluster.api("DELETE", `/tokens/${token.id}`);
   await expect(page.getByRole("alert")).toHaveText("Your session has ended. Sign in again.");

@@ -64,7 +64,13 @@ test("an instance's log is searched and followed, and stays text", async ({ admi
   await expect(log).not.toContainText("listening");
   await say("invoice 18");
   await expect(log).toContainText("invoice 18");
-  await page.getByLabel("Follow").uncheck();
+  await page.getByLabel("Search the log").fill("voice");
+  await expect(log).toContainText(/contain them:.*invoice 18/s);
+
+  const second = await page.context().newPage(); // takes the one stream for logs
+  await second.goto(page.url());
+  await expect(page.getByLabel("Follow")).not.toBeChecked();
+  await second.close();
   await page.getByLabel("Search the log").fill("listening");
   await expect(log).toHaveText(/^[^<]*listening on port \d+$/);
 });
@@ -89,9 +95,9 @@ test("each action on an instance works, and is audited as the command line's is"
 
   await expect(settings).toContainText("API_KEY=(secret)");
   await settings.getByLabel("Variable").fill("GREETING");
-  await settings.getByLabel("Value").fill(" hello");
+  await settings.getByLabel("Value").fill(" hello\nworld");
   await act(page, "Set variable", "new settings");
-  await expect.poll(async () => (await cluster.visit("carol.notes")).text).toContain("hello");
+  await expect.poll(async () => (await cluster.visit("carol.notes")).text).toContain("hello\nworld");
   await button(page, "Unset: GREETING").click();
   await expect(settings).not.toContainText("GREETING");
 

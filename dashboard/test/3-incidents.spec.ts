@@ -74,7 +74,7 @@ test("the quorum is gone for a while", async ({ admin: page, cluster }) => {
     await page.reload();
     await expect(region(page, "Servers")).toContainText("There is no quorum.");
     await expect(region(page, "Servers")).not.toContainText(/(two|three) up/);
-    await expect(region(page, /instances can't be reached/)).toBeVisible();
+    await expect(region(page, /^The state of \d+ instances is unknown$/)).toBeVisible();
   } finally {
     for (const server of [cluster.two, cluster.three]) server.signal("SIGCONT");
   }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/internal/epoll"
+	"github.com/tenement-fleet/tenement/internal/wire"
 )
 
 // This file notices that a client has gone while its request is answered. Nobody reads from the
@@ -52,7 +53,8 @@ func (c *conn) doubt() {
 	if c.news&epoll.Broken != 0 {
 		go c.lose(turn)
 	} else {
-		time.AfterFunc(c.server.cfg.Patience, func() { c.probe(turn) })
+		listens := wire.Listening(c.wire)
+		time.AfterFunc(c.server.cfg.Patience, func() { c.probe(turn, listens) })
 	}
 }
 
@@ -60,15 +62,19 @@ func (c *conn) doubt() {
 const maxFarewell = 31
 
 // probe sends a 100 Continue to a client that sends no more. One that has gone resets the connection.
-// Within an answer that is impossible, and the client counts as gone unless it has sent another request.
-func (c *conn) probe(turn uint64) {
+// Within an answer that is impossible, and the client counts as gone unless it takes the answer or has sent
+// another request.
+func (c *conn) probe(turn uint64, listens func() bool) {
 	c.sending.Lock()
 	asked := c.answered < turn && c.server.cfg.Patience > 0
 	if asked {
 		_, _ = io.WriteString(c.nc, stillThere) // a failure comes as news
 	}
 	c.sending.Unlock()
-	if unread := c.wire.Unread(); !asked && (unread == 0 || c.tls != nil && unread <= maxFarewell) {
+	if asked || c.server.cfg.Patience > 0 && listens() {
+		return
+	}
+	if unread := c.wire.Unread(); unread == 0 || c.tls != nil && unread <= maxFarewell {
 		c.lose(turn)
 	}
 }

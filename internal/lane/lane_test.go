@@ -155,7 +155,7 @@ func TestEndAfterAnotherRequest(t *testing.T) {
 	c.say(get("/2"))
 	_ = c.CloseWrite()
 	eventually(t, "the request has arrived", func() bool { return w.conn.wire.Unread() > 0 })
-	w.conn.probe(w.turn)
+	w.conn.probe(w.turn, func() bool { return false })
 	close(goOn)
 	c.want(200, "/1")
 	c.want(200, "/2")

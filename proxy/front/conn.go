@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/tenement-fleet/tenement/internal/wire"
 )
 
 // socket is a TCP connection with a place in a Bound. It keeps the methods of net.TCPConn by which the
@@ -178,6 +180,7 @@ func (h *halfClosed) wait(nc *net.TCPConn, plain io.Writer) error {
 	if err != nil {
 		return io.EOF
 	}
+	listens := wire.Listening(nc)
 	timer := time.AfterFunc(h.patience, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -185,8 +188,10 @@ func (h *halfClosed) wait(nc *net.TCPConn, plain io.Writer) error {
 			_, _ = io.WriteString(plain, stillThere) // a failure ends the wait
 			return
 		}
-		// In HTTP/1.0, or within an answer, a 100 Continue is impossible: the client counts as gone.
-		_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection
+		// In HTTP/1.0, or within an answer, a 100 Continue is impossible.
+		if !listens() {
+			_ = nc.SetReadDeadline(time.Unix(1, 0)) // fails only on a closed connection
+		}
 	})
 	defer timer.Stop()
 	if err := raw.Read(broken); err != nil {

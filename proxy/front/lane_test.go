@@ -4,8 +4,10 @@ import (
 	"bufio"
 	"io"
 	"net/http"
+	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // TestHTTP2OnlyFromTheStart: a balancer in front may share a connection among its clients.
@@ -26,5 +28,27 @@ func TestHTTP2OnlyFromTheStart(t *testing.T) {
 	_, _ = io.WriteString(nc, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+settings+get)
 	if _, _ = io.Copy(io.Discard, in); streams.Load() > 0 {
 		t.Error("a request in HTTP/2 was served")
+	}
+}
+
+// TestHalfClosedClientGetsALongAnswer: the answer's own bytes show that the client is there.
+func TestHalfClosedClientGetsALongAnswer(t *testing.T) {
+	const size, patience = 64 << 20, 10 * time.Millisecond
+	s, _ := start(t, listen(t), Config{patience: patience, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", strconv.Itoa(size))
+		for piece, left := make([]byte, 1<<20), size; left > 0 && r.Context().Err() == nil; left -= len(piece) {
+			_, _ = w.Write(piece)
+		}
+	})})
+	nc := dialFrom(t, "127.0.0.1", s.address())
+	_, _ = io.WriteString(nc, request)
+	res, err := http.ReadResponse(bufio.NewReader(nc), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = nc.(halfCloser).CloseWrite()
+	<-time.After(10 * patience) // the client is slow
+	if n, err := io.Copy(io.Discard, res.Body); n != size {
+		t.Errorf("got %d bytes: %v", n, err)
 	}
 }

@@ -3,6 +3,7 @@ import { call } from "./api";
 import { count, size } from "./format";
 import { nameOf } from "./instance";
 import { live } from "./live.svelte";
+import { works } from "./member";
 import type { Fleet, Instance, Member, Ref, Route } from "./types";
 
 export interface Action {
@@ -14,6 +15,8 @@ export interface Action {
   run: () => Promise<unknown>;
   /** What to say before it runs. */
   warning?: string;
+  /** It can't be undone, so it is never the first choice. */
+  final?: boolean;
   /** It loses data: the object's name has to be typed. */
   loses?: boolean;
 }
@@ -93,20 +96,22 @@ export function steer(service: string, action: "pause" | "resume" | "promote" | 
   return { label, object: service, done: `The rollout of ${service} ${done}.`, warning, run };
 }
 
-export function rollBack(service: string, revision: number): Action {
+export function rollBack(service: string, { revision, bundle }: { revision: number; bundle?: string }): Action {
+  const files = bundle ? "They also get its files." : "It was not deployed from a bundle, so it runs the files that its directory has now.";
   return {
     label: `Go back to revision ${revision}`,
     object: service,
     done: `${service} goes back to revision ${revision}.`,
-    warning: `All instances get the files, command, variables and limits of revision ${revision}. ${keepsData}`,
+    warning: `All instances get the command, variables and limits of revision ${revision}. ${files} ${keepsData}`,
     run: () => call("POST", `/services/${service}/rollback`, { body: { revision } }),
   };
 }
 
 export function setEligibility(m: Member, eligibility: Member["eligibility"]): Action {
+  const last = !live.members.some((o) => o.id !== m.id && o.eligibility === "eligible" && works(o));
   const [label, done, warning] = {
     eligible: ["Use again", "takes instances again"],
-    cordoned: ["Cordon", "gets nothing new"],
+    cordoned: ["Cordon", "gets nothing new", last ? "No other server takes instances, so new ones will wait." : undefined],
     draining: ["Drain", "is being drained", `Its ${count(m.instances, "instance")} move to other servers, one at a time, with their data.`],
   }[eligibility] as [string, string, string?];
   return { label, object: m.name, done: `${m.name} ${done}.`, warning, run: () => call("PUT", `/nodes/${m.id}`, { body: { eligibility } }) };
@@ -128,6 +133,7 @@ export function removeServer(m: Member): Action {
     object: m.name,
     done: `${m.name} is removed.`,
     warning: `${cost} A removed server can join again only as a new one.`,
+    final: true,
     loses: bound.length > 0,
     run: () => call("DELETE", `/nodes/${m.id}`),
   };

@@ -19,6 +19,7 @@ class Doing {
       this.outcome = { text: `${action.label} (${action.object}) failed: ${messageOf(error)}`, failed: true };
       return false;
     }
+    if (document.activeElement === document.body) document.querySelector("main")?.focus({ preventScroll: true }); // its button has gone
     const outcome = (this.outcome = { text: action.done, failed: false });
     setTimeout(() => this.outcome === outcome && (this.outcome = undefined), 6000);
     return true;

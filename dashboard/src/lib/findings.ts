@@ -1,10 +1,12 @@
 // What is wrong, each with the one or two things that help.
 import * as actions from "./actions";
-import { bytes, count, size } from "./format";
+import { bytes, count, errorShare, size } from "./format";
 import { groupOf, nameOf, reasonOf, standing } from "./instance";
 import { live } from "./live.svelte";
+import { works } from "./member";
 import { links } from "./place.svelte";
-import type { Alert, Instance, InstanceUsage, Problem, Time } from "./types";
+import { visitor } from "./session.svelte";
+import type { Alert, Instance, InstanceUsage, Problem, Time, Traffic } from "./types";
 
 export interface Finding {
   title: string;
@@ -25,7 +27,9 @@ export function findings(): Finding[] {
     ...(live.status.health?.problems ?? []).flatMap(ofProblem),
     ...(live.status.alerts ?? []).flatMap(ofAlert),
     ...full(instances),
-    ...failed(instances),
+    ...failed(instances, "failed"),
+    ...failed(instances, "waiting"),
+    ...(visitor.admin ? erring() : ofTenant(instances)),
     ...hindered(instances),
     ...unknown(instances),
   ];
@@ -62,16 +66,16 @@ function ofAlert(a: Alert): Finding[] {
     case "rollout_failed":
       return live.services.get(a.service ?? "")?.rollout?.state === "halted" ? [] : [{ ...base, title: `A rollout of ${a.service} went back`, link: versions }];
     case "disk_full": {
-      const member = live.members.find((m) => m.name === a.node && m.eligibility !== "draining" && live.members.length > 1);
+      const member = live.members.find((m) => m.name === a.node && works(m) && m.eligibility !== "draining" && live.members.length > 1);
       const link = { label: "Who uses most?", href: links.instances({ node: a.node, sort: "disk" }) };
-      return [{ ...base, title: `The disk of ${a.node} is nearly full`, tone: "bad", link, actions: member ? [actions.setEligibility(member, "draining")] : [] }];
+      return [{ ...base, title: `${a.node} is short of disk space`, tone: "bad", link, actions: member ? [actions.setEligibility(member, "draining")] : [] }];
     }
     case "certificate_ending":
       return [{ ...base, title: "A certificate ends soon", link: { label: "Servers", href: links.servers } }];
-    case "replica_old":
-      return [{ ...base, title: `Replicas of ${a.service} are too old`, link: { label: "Instances", href: links.instances({ service: a.service }) } }];
-    case "backup_old":
-      return [{ ...base, title: "The newest backup is too old" }];
+    case "replica_old": {
+      const told = live.status.health?.problems?.some((p) => p.about === `service ${a.service}` && p.state.includes("replica"));
+      return told ? [] : [{ ...base, title: `Replicas of ${a.service} are too old`, link: { label: "Instances", href: links.instances({ service: a.service }) } }];
+    }
     default:
       return [];
   }
@@ -110,9 +114,9 @@ function full(instances: Instance[]): Finding[] {
 
 const troubles: Record<string, string> = { failed: "has failed", backoff: "has crashed", unhealthy: "is unhealthy", waiting: "has no server" };
 
-function failed(instances: Instance[]): Finding[] {
+function failed(instances: Instance[], state: "failed" | "waiting"): Finding[] {
   return byService(
-    instances.filter((i) => groupOf(i) === "failed"),
+    instances.filter((i) => groupOf(i) === state),
     (i) => ({
       title: `${nameOf(i)} ${troubles[standing(i)]}`,
       reason: reasonOf(i),
@@ -121,8 +125,33 @@ function failed(instances: Instance[]): Finding[] {
       actions: standing(i) === "waiting" ? [] : [actions.restart(i)],
       link: { label: "Why?", href: links.instance(i) },
     }),
-    (service, n) => ({ title: `${n} instances of ${service} have failed`, link: { label: "List them", href: links.instances({ service, state: "failed" }) } }),
+    (service, n) => ({ 
+      title: `${n} instances of ${service} have ${state === "failed" ? "failed" : "no server"}`,
+      link: { label: "List them", href: links.instances({ service, state }) },
+    }),
   );
+}
+
+const errs = ({ requests = 0, errors = 0 }: Traffic) => errors >= 3 && errors >= requests / 4;
+
+/** A small app has too few requests for an alert. */
+function erring(): Finding[] {
+  return (live.usage?.revisions ?? []).flatMap((u): Finding[] => {
+    const s = live.services.get(u.service);
+    const told = live.status.alerts?.some((a) => a.kind === "error_rate" && a.service === u.service);
+    if (!s || told || !errs(u) || u.revision !== (s.program_revision ?? s.revision)) return [];
+    const link = { label: "Instances", href: links.instances({ service: s.name, sort: "requests" }) };
+    return [{ title: `${s.name} has had errors`, reason: `In the last five minutes ${errorShare(u)}`, tone: "warn", actions: [], link }];
+  });
+}
+
+/** A tenant gets no alerts, and has not chosen to hold an instance down. */
+function ofTenant(instances: Instance[]): Finding[] {
+  return instances.flatMap((i): Finding[] => {
+    const base = { tone: "warn" as const, actions: [], link: { label: "Details", href: links.instance(i) } };
+    if (standing(i) === "stopped") return [{ ...base, title: `${nameOf(i)} is stopped`, reason: reasonOf(i) }];
+    return errs(usageOf(i)) ? [{ ...base, title: `${nameOf(i)} has had errors`, reason: `In the last five minutes ${errorShare(usageOf(i))}` }] : [];
+  });
 }
 
 /** An instance that runs has a reason if something holds it back. */
@@ -137,6 +166,6 @@ function hindered(instances: Instance[]): Finding[] {
 function unknown(instances: Instance[]): Finding[] {
   const all = instances.filter((i) => groupOf(i) === "unknown");
   if (!all[0]) return [];
-  const title = `${count(all.length, "instance")} can't be reached`;
+  const title = live.status.stale ? `The state of ${count(all.length, "instance")} is unknown` : `${count(all.length, "instance")} can't be reached`;
   return [{ title, reason: `${nameOf(all[0])}: ${reasonOf(all[0])}`, tone: "bad", actions: [], link: { label: "List them", href: links.instances({ state: "unknown" }) } }];
 }

@@ -9,19 +9,19 @@ export function standing(i: Instance): string {
 }
 
 /** The groups that the first screen counts and the list filters by. */
-export const groups = ["running", "asleep", "stopped", "failed", "unknown"] as const;
+export const groups = ["running", "asleep", "stopped", "waiting", "failed", "unknown"] as const;
 export type Group = (typeof groups)[number];
 
 export function groupOf(i: Instance): Group {
   const word = standing(i);
-  if (word === "asleep" || word === "stopped" || word === "unknown") return word;
+  if (word === "asleep" || word === "stopped" || word === "waiting" || word === "unknown") return word;
   if (word === "lost") return "unknown";
-  return ["unhealthy", "backoff", "failed", "waiting"].includes(word) ? "failed" : "running";
+  return ["unhealthy", "backoff", "failed"].includes(word) ? "failed" : "running";
 }
 
 export function toneOf(i: Instance): Tone {
   const group = groupOf(i);
-  if (group === "failed" || standing(i) === "lost") return "bad";
+  if (group === "failed" || group === "waiting" || standing(i) === "lost") return "bad";
   if (group === "asleep" || group === "stopped") return "quiet";
   return standing(i) === "running" && !i.observed?.reason ? "good" : "warn";
 }

@@ -119,7 +119,7 @@ class Live {
   #takeStatus(status: Status) {
     this.status = status;
     const unsure = status.health?.problems?.filter((p) => p.about || p.state === "pending").map((p) => [p.about, p.id, p.state]);
-    const standing = JSON.stringify([status.stale, status.cluster?.members.map((m) => [m.id, m.status]), unsure]);
+    const standing = JSON.stringify([status.stale, status.cluster?.members.map((m) => [m.id, m.status, m.behind]), unsure]);
     if (standing !== this.#standing) void this.#load();
     this.#standing = standing;
   }

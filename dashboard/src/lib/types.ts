@@ -69,7 +69,7 @@ export interface Service extends Settings {
 }
 
 export interface ServiceHistory {
-  revisions: { revision: number; status: string; instances: number }[] | null;
+  revisions: { revision: number; status: string; bundle?: string; instances: number }[] | null;
   entries: { at: Time; kind: string; revision: number; text?: string }[] | null;
 }
 
@@ -108,6 +108,7 @@ export interface Member {
   eligibility: "eligible" | "cordoned" | "draining";
   status?: "up" | "down" | "left";
   status_reason?: string;
+  behind?: string;
   http_address?: string;
   instances: number;
 }

@@ -15,6 +15,8 @@
   const shown = $derived(points[pointed ?? points.length - 1]);
   const minute = (p?: Point) => (p ? clock(p.at).replace(/\D00$/, "") : "");
 
+  const told = (value?: number) => (value ? format(value) : format(0).replace(/^0 .*/, "–"));
+
   const bars = (row: Row) =>
     points.map((p, x) => (row.of(p) ? `M${x + 0.1} 100v-${Math.max(2, (98 * row.of(p)!) / top).toFixed(1)}h.8V100z` : "")).join("");
 
@@ -30,7 +32,7 @@
     <span class="values">
       <span class="dim">{minute(shown)}</span>
       {#each rows as row, i (row.label)}
-        <span><i class={{ back: i === 0 && rows.length > 1, bad: row.bad }}></i>{format((shown && row.of(shown)) ?? 0)} {row.label}</span>
+        <span><i class={{ back: i === 0 && rows.length > 1, bad: row.bad }}></i>{told(shown && row.of(shown))} {row.label}</span>
       {/each}
     </span>
   </figcaption>

@@ -8,6 +8,8 @@
   let { of }: { of: Ref } = $props();
 
   const [first, most] = [200, 1000]; // lines
+  /** Over HTTP/1.1 a browser has six connections to a host, so only one of its pages follows a log. */
+  const scarce = (performance.getEntriesByType("navigation")[0] as PerformanceNavigationTiming | undefined)?.nextHopProtocol !== "h2";
 
   let search = $state("");
   let follow = $state(true);
@@ -40,6 +42,10 @@
   }
 
   function stream(asked: string, signal: AbortSignal) {
+    if (scarce) {
+      const hold = () => signal.aborted || new Promise((release) => signal.addEventListener("abort", release));
+      navigator.locks.request("log", { steal: true }, hold).catch(() => signal.aborted || (follow = false));
+    }
     const source = new EventSource("/api/logs/stream" + asked);
     let fresh: LogEntry[] = [];
     const drawing = setInterval(() => fresh.length && (lines = [...lines, ...fresh.splice(0)].slice(-most)), 150);
@@ -53,8 +59,23 @@
     signal.onabort = () => (clearInterval(drawing), source.close());
   }
 
+  // The servers find whole words. Where they find none, the last lines are searched for parts of words.
+  let parts = $state.raw<LogEntry[]>([]);
+  const nothing = $derived(lines.length === 0);
   $effect(() => {
-    if (lines && box && atEnd) box.scrollTop = box.scrollHeight;
+    const [words, end] = [search.toLowerCase().split(/\s+/).filter(Boolean), new AbortController()];
+    parts = [];
+    if (!words.length || !nothing) return;
+    const look = async () => {
+      const last = await get<LogEntry[]>("/logs" + query({ process: of.service, id: of.id, limit: most }), end.signal).catch(() => []);
+      if (!end.signal.aborted) parts = last.filter((line) => words.every((word) => line.message.toLowerCase().includes(word)));
+    };
+    const typing = setTimeout(look, 300);
+    return () => (clearTimeout(typing), end.abort());
+  });
+
+  $effect(() => {
+    if (lines && parts && box && atEnd) box.scrollTop = box.scrollHeight;
   });
 
   const withoutColours = (text: string) => text.replace(/\x1b\[[0-9;]*[A-Za-z]/g, "");
@@ -79,7 +100,8 @@
     bind:this={box}
     onscroll={({ currentTarget: el }) => (atEnd = el.scrollHeight - el.scrollTop - el.clientHeight < 30)}
   >
-    {#each lines as line (line)}
+    {#if parts.length}<div class="dim">No line has these as whole words. These of the last {most} lines contain them:</div>{/if}
+    {#each nothing ? parts : lines as line (line)}
       <div class={["warn", { toned: line.level === "stderr" }]}><span class="dim">{clock(line.time)}</span> {withoutColours(line.message)}</div>
     {:else}
       <div class="dim">{search.trim() ? "No line has these words." : "No output."}</div>

@@ -3,6 +3,7 @@
   import { removeServer, setEligibility } from "../lib/actions";
   import { bytes, count, errorShare, number, span } from "../lib/format";
   import { live } from "../lib/live.svelte";
+  import { answers, works } from "../lib/member";
   import { links } from "../lib/place.svelte";
   import type { Member } from "../lib/types";
   import Do from "./Do.svelte";
@@ -12,7 +13,7 @@
   let { member, loss }: { member: Member; loss?: { text: string; well: boolean } } = $props();
 
   const usage = $derived(live.usage?.nodes?.find((n) => n.id === member.id));
-  const up = $derived((member.status ?? "up") === "up");
+  const up = $derived(answers(member));
   const mixed = $derived(live.members.some((m) => m.version !== member.version));
   const certificateLeft = $derived(usage?.certificate_ends ? Date.parse(usage.certificate_ends) - live.now : undefined);
 </script>
@@ -23,7 +24,7 @@
     <ServerState {member} />
     <span class="dim">{member.zone} {member.http_address}</span>
   </div>
-  {#if !up}<p class="bad toned">{member.status_reason}</p>{/if}
+  {#if !works(member)}<p class="bad toned">{up ? member.behind : member.status_reason}</p>{/if}
   <dl>
     <dt>Instances</dt>
     <dd><a href={links.instances({ node: member.name })}>{count(member.instances, "instance")}</a></dd>

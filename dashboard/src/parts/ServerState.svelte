@@ -8,6 +8,7 @@
   const [word, tone] = $derived.by(() => {
     if (member.status && member.status !== "up") return [member.status, "bad"];
     if (live.lostAt || (live.status.stale && member.id !== live.status.cluster?.node)) return ["unknown", "warn"];
+    if (member.behind) return ["behind", "bad"];
     if (member.eligibility !== "eligible") return [member.eligibility, "warn"];
     return [member.role === "leader" ? "up, leader" : "up", "good"];
   });

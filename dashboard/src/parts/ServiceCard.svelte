@@ -24,7 +24,7 @@
   const revisions = $derived((history.value?.revisions ?? []).toReversed());
   const last = $derived(history.value?.entries?.at(-1));
   const previous = $derived(revisions.find((r) => r.status === "previous"));
-  const unwell = $derived(instances.filter((i) => groupOf(i) === "failed" || groupOf(i) === "unknown").length);
+  const unwell = $derived(instances.filter((i) => ["waiting", "failed", "unknown"].includes(groupOf(i))).length);
   const promoted = $derived(revisions.find((r) => r.status === "promoted"));
 
   const verdict = $derived.by(() => {
@@ -64,7 +64,7 @@
       {/if}
     {/if}
     {#if previous && (!rollout || (rollout.state === "halted" && rollout.revision === rollout.promoted))}
-      <Do action={rollBack(name, previous.revision)} />
+      <Do action={rollBack(name, previous)} />
     {/if}
   </div>
   {#if rollout?.total}<Meter used={rollout.updated} limit={rollout.total} format={number} tone={rollout.state === "halted" ? "bad" : "good"} />{/if}
@@ -79,8 +79,15 @@
     <tbody>
       {#each revisions as r (r.revision)}
         {const seen = $derived(live.usage?.revisions?.find((u) => u.service === name && u.revision === r.revision))}
+        {const entries = $derived((history.value?.entries ?? []).filter((e) => e.revision === r.revision))}
+        {const made = $derived(entries.find((e) => e.kind === "revision"))}
+        {const ended = $derived(r.status === "failed" ? entries.findLast((e) => e.text && ["went_back", "halted", "failed"].includes(e.kind)) : undefined)}
         <tr>
-          <td>{r.revision}</td>
+          <td>
+            {r.revision}
+            {#if made}<span class="dim">{clock(made.at)}{made.text ? `, ${made.text}` : ""}</span>{/if}
+            {#if ended}<p class="bad toned">{ended.text}</p>{/if}
+          </td>
           <td>{r.status.replace("_", " ")}</td>
           <td>{number(r.instances)}</td>
           <td class={seen?.errors ? "bad toned" : "dim"}>{errorShare(seen)}</td>
@@ -95,7 +102,17 @@
 </section>
 
 <style>
-  table {
-    table-layout: fixed;
+  th:first-child {
+    width: 45%;
+  }
+  td {
+    vertical-align: top;
+  }
+  @media (width < 40rem) {
+    th,
+    td {
+      padding-inline: 0.2rem;
+      font-size: 0.87rem;
+    }
   }
 </style>

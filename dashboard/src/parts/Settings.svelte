@@ -79,7 +79,7 @@
     </ul>
     <form class="row" onsubmit={setVariable}>
       <label>Variable <input required autocomplete="off" autocapitalize="off" bind:value={variable.name} /></label>
-      <label>Value <input autocomplete="off" autocapitalize="off" spellcheck="false" bind:value={variable.value} /></label>
+      <label>Value <textarea rows="1" autocomplete="off" autocapitalize="off" spellcheck="false" bind:value={variable.value}></textarea></label>
       <span><label class="secret"><input type="checkbox" bind:checked={variable.secret} /> Secret</label></span>
       <button>Set variable</button>
     </form>
@@ -96,7 +96,7 @@
     flex: 1 1 7rem;
     color: var(--dim);
   }
-  form > label input {
+  form > label :is(input, textarea) {
     width: 100%;
     color: var(--text);
   }

@@ -19,6 +19,7 @@
 
   const ref = $derived({ service: name.split(":")[0] ?? "", id: name.split(":")[1] ?? "" });
   const instance = $derived(live.instances.get(name));
+  const allowed = $derived(visitor.admin || ref.id === visitor.session?.tenant);
   const usage = $derived(live.usages.get(name));
   const host = $derived(`${ref.id}.${ref.service}.${visitor.session?.domain}${location.port && ":" + location.port}`);
 
@@ -54,13 +55,13 @@
     </p>
   </section>
 {:else}
-  <p class="card marked quiet">There is no such instance. If there was one, its timeline and log follow.</p>
+  <p class="card marked quiet">There is no such instance.{allowed ? " If there was one, its log and timeline follow." : ""}</p>
 {/if}
 
-<Log of={ref} />
+{#if allowed}<Log of={ref} />{/if}
 
 <div class="columns">
-  <Timeline of={ref} />
+  {#if allowed}<Timeline of={ref} />{/if}
   {#if instance}
     <section class="card" aria-labelledby="usage">
       <h2 id="usage">Usage</h2>

@@ -86,7 +86,7 @@
       data-first={matchMedia("(pointer: fine)").matches || undefined}
       type="search"
       aria-label="Find an instance"
-      placeholder="Find by name or host; Enter opens the first"
+      placeholder="Find by name or host"
       autocapitalize="off"
       bind:value={() => place.get("q"), (q) => set({ q })}
     />

@@ -4,6 +4,7 @@
   import { count, number, sentence } from "../lib/format";
   import { groupOf, groups } from "../lib/instance";
   import { live } from "../lib/live.svelte";
+  import { spareVotes } from "../lib/member";
   import { links } from "../lib/place.svelte";
   import { visitor } from "../lib/session.svelte";
   import Do from "../parts/Do.svelte";
@@ -21,12 +22,11 @@
   });
 
   const quorum = $derived.by(() => {
-    const voters = live.members.filter((m) => m.role === "leader" || m.role === "voter");
-    const spare = voters.filter((m) => (m.status ?? "up") === "up").length - Math.floor(voters.length / 2) - 1;
+    const spare = spareVotes(live.members);
+    if (live.members.length === 1) return "This is the only server.";
     if (live.lostAt) return "The quorum is unknown.";
     if (!live.status.cluster?.leader) return "There is no quorum.";
-    if (live.members.length === 1) return "This is the only server.";
-    return spare > 0 ? `The quorum holds if ${count(spare, "server fails", "servers fail")}.` : "The quorum needs every voting server that is up.";
+    return spare > 0 ? `The quorum holds if ${count(spare, "server fails", "servers fail")}.` : "The quorum needs every voting server that works.";
   });
 </script>
 
@@ -40,7 +40,7 @@
         <p>{sentence(f.reason)}</p>
       </div>
       {#if f.link}<a href={f.link.href}>{f.link.label}</a>{/if}
-      {#each f.actions as action, i (i)}<Do {action} first={i === 0 && !action.loses} />{/each}
+      {#each f.actions as action, i (i)}<Do {action} first={i === 0 && !action.final} />{/each}
     </div>
   </section>
 {/each}
@@ -50,7 +50,7 @@
     {const n = $derived(byGroup.get(group)?.length ?? 0)}
     {#if n || ["running", "asleep", "failed"].includes(group)}
       <a class="card bad" href={links.instances({ state: group })}>
-        <strong class={{ toned: n && (group === "failed" || group === "unknown") }}>{number(n)}</strong>
+        <strong class={{ toned: n && ["waiting", "failed", "unknown"].includes(group) }}>{number(n)}</strong>
         <span class="dim">{group}</span>
       </a>
     {/if}

@@ -3,18 +3,17 @@
   import { call } from "../lib/api";
   import { count, number } from "../lib/format";
   import { live } from "../lib/live.svelte";
+  import { answers, spareVotes, votes, works } from "../lib/member";
   import { Reading } from "../lib/reading.svelte";
   import type { Member, Plan } from "../lib/types";
   import ServerCard from "../parts/ServerCard.svelte";
 
-  const up = $derived(live.members.filter((m) => (m.status ?? "up") === "up"));
-  const votes = (m: Member) => m.role === "leader" || m.role === "voter";
+  const up = $derived(live.members.filter(answers));
 
   /** Asks the scheduler what it would do without a server. */
   async function lossOf(member: Member, signal: AbortSignal) {
-    const quorum = Math.floor(live.members.filter(votes).length / 2) + 1;
     if (up.length === 1) return { well: false, text: "nothing is served. It is the only server that is up." };
-    if (up.filter((m) => votes(m) && m.id !== member.id).length < quorum) return { well: false, text: "the quorum is gone, so nothing moves." };
+    if (votes(member) && works(member) && spareVotes(live.members) < 1) return { well: false, text: "the quorum is gone, so nothing moves." };
     const plan = await call<Plan>("POST", "/plan", { body: { lose: [member.id] }, signal });
     const own = (plan.value.changes ?? []).filter((d) => d.from === member.id);
     const waiting = own.filter((d) => d.waits).length;
@@ -30,7 +29,7 @@
     return { well: moving >= member.instances, text: parts.filter(Boolean).join("; ") + "." };
   }
 
-  const standing = $derived(JSON.stringify(live.members.map((m) => [m.id, m.status, m.role, m.eligibility, m.instances])));
+  const standing = $derived(JSON.stringify(live.members.map((m) => [m.id, m.status, m.behind, m.role, m.eligibility, m.instances])));
   const losses = new Reading(
     async (signal) => {
       const all = new Map<string, { well: boolean; text: string }>();
@@ -45,6 +44,7 @@
   const dear = $derived(up.filter((m) => losses.value?.get(m.id)?.well === false));
   const [verdict, tone] = $derived.by(() => {
     if (unsure || !losses.value) return ["Servers", ""];
+    if (live.members.length === 1) return ["One server", ""];
     if (!dear.length) return ["Any one server may fail", "good"];
     return [dear.length === up.length && up.length > 1 ? "No server can be lost without harm" : `The loss of ${dear.map((m) => m.name).join(" or ")} would do harm`, "warn"];
   });
