@@ -135,13 +135,13 @@ func TestUntracedRequestsAllocateNoMore(t *testing.T) {
 		g := newRig(t, func(c *Config) { c.Observer = o })
 		g.open("app:a", g.script(func(_ int, nc net.Conn, br *bufio.Reader) {
 			for answer := []byte("HTTP/1.1 204 No Content\r\n\r\n"); ; {
-				_, _ = nc.Write(answer)
 				for line := answer; len(line) > 2; {
 					var err error
 					if line, err = br.ReadSlice('\n'); err != nil {
 						return
 					}
 				}
+				_, _ = nc.Write(answer)
 			}
 		}))
 		h, w, r := g.proxy.Logged(g.proxy), nowhere{}, httptest.NewRequest(http.MethodGet, "/", nil)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"log"
 	"net"
 	"net/http"
@@ -55,7 +56,8 @@ type conn struct {
 	// These belong to the goroutine.
 	*buffers            // nil while parked
 	idleEnd   time.Time // when it is closed for want of a request
-	slack     int       // line ends that may come before the next request
+	posted    bool      // the last request was a POST
+	skipped   int       // CR and LF since then
 	pipelines bool      // the client has sent a request before the last one's answer
 
 	mu        sync.Mutex
@@ -130,26 +132,28 @@ func (c *conn) next() (*exchange, fate) {
 			return nil, f
 		}
 	}
+	if c.turn > 0 && errors.Is(c.awaitBytes(peekSize-c.skipped), io.EOF) {
+		return nil, finish
+	}
 	x := c.exchange()
 	head := x.parse(c.in[c.start:c.end])
 	size := int64(head) + x.req.ContentLength
-	if head == 0 || size > maxRequest || !c.awaitBody(int(size)) {
+	if head == 0 || size > maxRequest || c.awaitBytes(int(size)) != nil {
 		return nil, pass
 	}
 	x.body.reset(c.in[c.start+head : c.start+int(size)])
 	c.start += int(size)
 	c.pipelines = c.pipelines || c.start < c.end
-	if c.slack, c.spare = 0, nil; x.req.Method == http.MethodPost {
-		c.slack = maxSlack
-	}
+	c.posted, c.skipped, c.spare = x.req.Method == http.MethodPost, 0, nil
 	return x, serve
 }
 
-// maxSlack is how many CR and LF net/http ignores after a POST. Old clients send them (RFC 9112, 2.2).
-const maxSlack = 4
+// peekSize is how many bytes net/http waits for between requests. It does not answer fewer. After a POST
+// it ignores CR and LF among them, which old clients send (RFC 9112, 2.2).
+const peekSize = 4
 
 func (c *conn) skipSlack() {
-	for ; c.slack > 0 && c.start < c.end && (c.in[c.start] == '\r' || c.in[c.start] == '\n'); c.slack-- {
+	for ; c.posted && c.skipped < peekSize && c.start < c.end && (c.in[c.start] == '\r' || c.in[c.start] == '\n'); c.skipped++ {
 		c.start++
 	}
 }
@@ -188,25 +192,26 @@ func (c *conn) await() fate {
 // unwanted reports whether the connection is to take no further request. It needs mu.
 func (c *conn) unwanted() bool { return c.dismissed != nil || c.server.closing.Load() }
 
-// awaitBody reports whether a request of that size is whole, after a short wait if need be.
-func (c *conn) awaitBody(size int) bool {
+// awaitBytes waits briefly until that many bytes are unread. net/http would meet a lasting error too.
+func (c *conn) awaitBytes(size int) error {
 	if c.end-c.start >= size {
-		return true
+		return nil
 	}
 	c.start, c.end = 0, copy(c.in[:], c.in[c.start:c.end])
 	_ = c.wire.SetReadDeadline(time.Now().Add(lateBody))
-	for patient := false; c.end < size; {
+	for patient := false; ; {
 		n, err := c.nc.Read(c.in[c.end:])
-		if c.end += n; err == nil {
-			continue
+		switch c.end += n; {
+		case c.end >= size:
+			return nil
+		case err == nil:
+		case patient || !c.server.closing.Load():
+			return err
+		default: // net/http takes no connection any more
+			patient = true
+			_ = c.wire.SetReadDeadline(time.Now().Add(c.server.cfg.HTTP.ReadHeaderTimeout))
 		}
-		if patient || !c.server.closing.Load() {
-			break // net/http will meet a lasting error too
-		}
-		patient = true // net/http takes no connection any more
-		_ = c.wire.SetReadDeadline(time.Now().Add(c.server.cfg.HTTP.ReadHeaderTimeout))
 	}
-	return c.end >= size
 }
 
 // serve answers a request.

@@ -197,6 +197,9 @@ func FuzzAnswer(f *testing.F) {
 	for i, text := range append(ordinary, unusual...) {
 		f.Add([]byte(ordinary[4]+"\r\n"+text+get("/next")), []byte{0, byte(i), 9, byte(i), 13, 0}, uint16(48+i))
 	}
+	for _, rest := range []string{"G", "\r\nG", "\r\nGE", "\r\n\r\n\r\n"} {
+		f.Add([]byte(ordinary[4]+rest), []byte{}, uint16(0))
+	}
 	f.Fuzz(func(t *testing.T, requests, script []byte, cut uint16) { compare(t, requests, script, cut) })
 }
 
