@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/tenement-fleet/tenement/proxy/route"
 )
 
 // classes are the values of the code label: the response's status class, or aborted
@@ -22,6 +24,7 @@ const peerService = "(from peers)"
 // metrics are the proxy's metrics. The service label has one value for each known service. Names that
 // a client makes up never become labels, and the series of a deleted service are deleted.
 type metrics struct {
+	router    *route.Router
 	requests  *prometheus.CounterVec   // service, code
 	firstByte *prometheus.HistogramVec // service
 	inFlight  *prometheus.GaugeVec     // service
@@ -30,8 +33,9 @@ type metrics struct {
 	unlogged  prometheus.Counter
 }
 
-func newMetrics(reg prometheus.Registerer, waiting func() float64) (*metrics, error) {
+func newMetrics(reg prometheus.Registerer, router *route.Router, waiting func() float64) (*metrics, error) {
 	m := &metrics{
+		router: router,
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenement_proxy_requests_total",
 			Help: "Requests answered, by service and status class; aborted: the client left first.",
@@ -63,12 +67,30 @@ func newMetrics(reg prometheus.Registerer, waiting func() float64) (*metrics, er
 		Name: "tenement_proxy_held_requests",
 		Help: "Requests that wait for their instance to come up, or for their route to go on.",
 	}, waiting)
-	for _, c := range []prometheus.Collector{m.requests, m.firstByte, m.inFlight, m.wakes, m.retries, m.unlogged, held} {
+	for _, c := range []prometheus.Collector{m, m.wakes, m.retries, m.unlogged, held} {
 		if err := reg.Register(c); err != nil {
 			return nil, fmt.Errorf("register proxy metrics: %w", err)
 		}
 	}
 	return m, nil
+}
+
+// Describe implements prometheus.Collector for the metrics with a service label.
+func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
+	m.requests.Describe(ch)
+	m.firstByte.Describe(ch)
+	m.inFlight.Describe(ch)
+}
+
+// Collect implements prometheus.Collector. A service without requests gets its series here, at 0:
+// Prometheus sees no increase in the first value of a series.
+func (m *metrics) Collect(ch chan<- prometheus.Metric) {
+	for s := range m.router.Services() {
+		s.Attached(m.open)
+	}
+	m.requests.Collect(ch)
+	m.firstByte.Collect(ch)
+	m.inFlight.Collect(ch)
 }
 
 // serviceMetrics are the series of one service. They are looked up once, so that requests only add.

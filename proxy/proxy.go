@@ -143,7 +143,7 @@ func New(cfg Config) (*Proxy, error) {
 	}
 	p.openPool = func(ep api.Endpoint) io.Closer { return upstream.NewPool(ep, p.poolConfig(ep)) }
 	var err error
-	if p.metrics, err = newMetrics(cfg.Registerer, func() float64 { return float64(p.wakes.Waiting() + p.pauses.Waiting()) }); err != nil {
+	if p.metrics, err = newMetrics(cfg.Registerer, cfg.Router, func() float64 { return float64(p.wakes.Waiting() + p.pauses.Waiting()) }); err != nil {
 		return nil, err
 	}
 	p.unknown, p.passedOn = p.metrics.of(noService), p.metrics.of(peerService)

@@ -348,6 +348,22 @@ func TestSpawnOnRequest(t *testing.T) {
 	}
 }
 
+func TestMetricsOfAServiceBeginAtZero(t *testing.T) {
+	g := newRig(t)
+	g.service("quiet", func(*api.Service) {})
+	families, err := g.reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[string]int{}
+	for _, f := range families {
+		got[f.GetName()] = strings.Count(f.String(), `"quiet"`)
+	}
+	if got["tenement_proxy_requests_total"] != len(classes) || got["tenement_proxy_first_byte_seconds"] != 1 || got["tenement_proxy_in_flight_requests"] != 1 {
+		t.Errorf("series of a service without requests: %v", got)
+	}
+}
+
 func TestMetricsOfADeletedServiceGo(t *testing.T) {
 	g := newRig(t)
 	g.serve("app:a", hello)
