@@ -271,7 +271,7 @@ func (d *durationFlag) String() string {
 func (d *durationFlag) Type() string { return "duration" }
 
 func (d *durationFlag) Set(text string) error {
-	v, err := api.ParseDuration(text)
+	v, err := parseDuration(text)
 	if err != nil {
 		return err
 	}

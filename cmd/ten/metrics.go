@@ -128,9 +128,10 @@ func (a *app) metricsPushCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "push NAME VALUE [LABEL=VALUE...]", Short: "Have a server export a number",
 		Long: `Sets a gauge, or with --add adds to a counter. The server that answers keeps the
-series in memory and exports it in its /metrics. Put -- before a negative value.`,
-		Example: "  ten metrics push queue_length 17 queue=mail\n  ten metrics push --add --of notes:alice imports_total 1",
-		Args:    between(2, 64),
+series and exports it in its /metrics.`,
+		Example:     "  ten metrics push queue_length 17 queue=mail\n  ten metrics push --add --of notes:alice imports_total 1",
+		Args:        between(2, 64),
+		Annotations: map[string]string{takesNegatives: "yes"},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			m, err := metricOf(args, of)
 			if m.TTL = ttl; add {
@@ -151,8 +152,8 @@ series in memory and exports it in its /metrics. Put -- before a negative value.
 	}
 	cmd.Flags().BoolVar(&add, "add", false, "add the value to a counter")
 	cmd.Flags().StringVar(&of, "of", "", "the `service[:id]` that the number is about")
-	cmd.Flags().Func("ttl", "`time` that it lasts without another push (default 48h)", func(text string) (err error) {
-		ttl, err = api.ParseDuration(text)
+	cmd.Flags().Func("ttl", "`time` that it lasts without another push, such as 3d (default 48h)", func(text string) (err error) {
+		ttl, err = parseDuration(text)
 		return err
 	})
 	return cmd
@@ -160,9 +161,10 @@ series in memory and exports it in its /metrics. Put -- before a negative value.
 
 // metricOf reads the arguments of 'ten metrics push'.
 func metricOf(args []string, of string) (m api.MetricPush, _ error) {
-	value, err := strconv.ParseFloat(strings.TrimSpace(args[1]), 64) // wc pads its numbers
+	number := strings.TrimSpace(args[1]) // wc and padNegatives pad numbers
+	value, err := strconv.ParseFloat(number, 64)
 	if err != nil {
-		return m, &api.FieldError{Field: "value", Got: args[1], Want: "a number such as 17 or 0.5"}
+		return m, &api.FieldError{Field: "value", Got: number, Want: "a number such as 17 or 0.5"}
 	}
 	m = api.MetricPush{Name: args[0], Value: &value, Labels: map[string]string{}}
 	for _, arg := range args[2:] {
