@@ -24,14 +24,17 @@ type programMetrics struct {
 	calls *peering.Cluster
 }
 
-func (n *Node) programMetrics() programMetrics {
+func (n *Node) openMetrics() programMetrics {
 	own := func() []*dto.MetricFamily {
 		families, _ := n.registry.Gather() // what could be gathered
 		return families
 	}
-	return programMetrics{scrape.New(scrape.Config{
+	n.exporter = scrape.New(scrape.Config{
 		Targets: n.scrapeTargets, Endpoint: n.acceptsAt, Own: own, Node: peers.NodeName(n.cfg), Domain: n.cfg.Domain, Now: n.now,
-	}), n.calls}
+		File: n.path("pushed"), Logger: n.log,
+	})
+	n.onClose(func() error { n.saving.Go(n.exporter.Close); return nil })
+	return programMetrics{n.exporter, n.calls}
 }
 
 // scrapeTargets takes the path from the newest revision of a service, so a change needs no restart.

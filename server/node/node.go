@@ -44,6 +44,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/peers"
 	"github.com/tenement-fleet/tenement/server/registry"
 	"github.com/tenement-fleet/tenement/server/replicas"
+	"github.com/tenement-fleet/tenement/server/scrape"
 	"github.com/tenement-fleet/tenement/server/telemetry"
 	"github.com/tenement-fleet/tenement/server/usage"
 )
@@ -108,6 +109,7 @@ type Node struct {
 	api       *httpapi.Server
 	proxy     *proxy.Proxy
 	usage     gauges
+	exporter  *scrape.Exporter
 
 	certificates *certificates.Keeper
 	history      *history.Store
@@ -122,6 +124,8 @@ type Node struct {
 	wg   sync.WaitGroup // a step of undo waits for it
 	undo []func() error // the steps of Release, run in reverse
 	last func() error   // the extra step of Close, if any
+
+	saving sync.WaitGroup // runs beside the steps of undo
 }
 
 // Open starts a node on the data directory. When it returns, the running programs are adopted and
@@ -346,7 +350,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		return err
 	}
 	trusted := n.cfg.TrustedNetworks()
-	metrics := n.programMetrics()
+	metrics := n.openMetrics()
 	n.api, err = httpapi.New(httpapi.Config{ //nolint:contextcheck // each request has its own
 		NodeID: n.consensus.ID(), Version: opts.Version, Cluster: c, Backups: n.backups, Certificates: n.certificates,
 		Runtime: all, Storage: withAges{all, n.backups, n.now}, History: allHistory{n}, Move: n.mover.move, DiffData: all.diffData, Bundles: n.bundles, Logs: allLogs{n.calls},
@@ -424,5 +428,6 @@ func (n *Node) Release() error {
 		errs = append(errs, n.undo[i]())
 	}
 	n.undo = nil
+	n.saving.Wait()
 	return errors.Join(errs...)
 }

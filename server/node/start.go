@@ -58,6 +58,7 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	n.wg.Go(func() { n.replicas.Run(run) })
 	n.wg.Go(func() { n.measureSizes(run) })
 	n.wg.Go(func() { n.usage.meter.Run(run) })
+	n.wg.Go(func() { n.exporter.Run(run) })
 	n.wg.Go(func() { n.surveyData(run) })
 	n.wg.Go(func() { n.retryFailed(run) })
 	if n.cfg.Backup.To != "" {

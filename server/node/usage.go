@@ -23,8 +23,9 @@ func (n *Node) openUsage() {
 	groups, _ := n.able.Limits.(usage.Groups)
 	n.usage.meter = usage.NewMeter(usage.Config{
 		DataDir: n.cfg.DataDir, View: n.usageView, Router: n.router, PIDs: n.agent.PIDs, Groups: groups,
-		Sizes: n.usage.sizes, CertificateEnds: n.certificateEnds, Now: n.now,
+		Sizes: n.usage.sizes, CertificateEnds: n.certificateEnds, Now: n.now, File: n.path("usage"), Logger: n.log,
 	})
+	n.onClose(func() error { n.usage.meter.Save(); return nil })
 	n.usage.cluster = usage.NewCluster(n.consensus.ID(), n.usageView, meters{n}, n.now)
 }
 

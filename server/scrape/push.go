@@ -34,6 +34,11 @@ type pushes struct {
 	series map[string]pushed
 	counts map[string]int // by pushed.tenant
 	swept  time.Time
+	closed bool
+
+	version uint64 // counts the pushes
+	counted uint64 // the version of the last push to a counter
+	saved   uint64 // the version in the file
 }
 
 // Push sets a gauge or adds to a counter, and returns the series as it is exported. The caller has
@@ -47,6 +52,7 @@ func (e *Exporter) Push(m *api.MetricPush, tenant string) (api.MetricSource, err
 	for name, value := range m.Labels {
 		labels = append(labels, label{name, value})
 	}
+	e.restored()
 	now, ref := e.cfg.Now(), api.Ref{Service: m.Service, ID: m.ID}
 	p, err := e.pushes.put(now, pushed{
 		family: f, ref: ref, series: seriesOf(m.Name, labels, ref), value: *m.Value, tenant: tenant,
@@ -55,14 +61,18 @@ func (e *Exporter) Push(m *api.MetricPush, tenant string) (api.MetricSource, err
 	if err != nil {
 		return api.MetricSource{}, err
 	}
+	select {
+	case e.changed <- struct{}{}:
+	default:
+	}
 	return api.MetricSource{Node: e.cfg.Node, Service: m.Service, ID: m.ID, Pushed: true, Series: 1, Text: string(p.line())}, nil
 }
 
 func (s *pushes) put(now time.Time, p pushed) (pushed, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.series == nil {
-		s.series, s.counts = map[string]pushed{}, map[string]int{}
+	if s.closed {
+		return p, api.Errorf(api.CodeUnavailable, "push %s: the server is being stopped or replaced; try again", p.name)
 	}
 	old, known := s.series[p.series]
 	if known && !now.Before(old.ends) {
@@ -87,6 +97,9 @@ func (s *pushes) put(now time.Time, p pushed) (pushed, error) {
 		}
 	}
 	s.series[p.series] = p
+	if s.version++; p.kind == counter {
+		s.counted = s.version
+	}
 	return p, nil
 }
 
@@ -122,6 +135,7 @@ func (s *pushes) sweep(now time.Time) {
 // pushed returns the series that match, by instance. It leaves out a name that the instance's own page
 // has: a series must not be there twice.
 func (e *Exporter) pushed(only api.Ref, results []*result) (out []pushed) {
+	e.restored()
 	e.pushes.mu.Lock()
 	e.pushes.sweep(e.cfg.Now())
 	for _, p := range e.pushes.series {

@@ -1,9 +1,10 @@
 // Package scrape exports the metrics of programs in their server's /metrics: those that it scrapes
 // from instances that are awake, and those that were pushed.
 //
-// Nothing runs in the background. A request for the page scrapes the instances, so a server that
-// nobody watches does no work and keeps no series but the pushed ones. Each instance gets an equal
-// share of the server's room before any is asked, so no program can take room from another.
+// Only the saving of pushed series runs in the background. A request for the page scrapes the
+// instances, so a server that nobody watches does no work and keeps no series but the pushed ones.
+// Each instance gets an equal share of the server's room before any is asked, so no program can take
+// room from another.
 //
 // The package has a parser of its own. That of prometheus/common takes no OpenMetrics and no CRLF,
 // lets duplicates through, and builds the whole page before any limit can apply. The tests use it to
@@ -16,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -52,7 +54,9 @@ type Config struct {
 	Own    func() []*dto.MetricFamily
 	Node   string // its name
 	Domain string // below which instances have their hosts
+	File   string // holds the pushed series
 	Now    func() time.Time
+	Logger *slog.Logger
 }
 
 // Exporter scrapes instances and keeps pushed series. It may be used by many goroutines.
@@ -62,16 +66,24 @@ type Exporter struct {
 	rounds chan struct{}
 	pushes pushes
 
+	restored func()             // returns when the file has been read
+	changed  chan struct{}      // tells Run of a push
+	hurry    chan chan struct{} // Run closes the channel that it receives once it has tried to save
+
 	mu   sync.Mutex
 	slow map[api.Ref]time.Time // when each instance whose last scrape was slow was asked
 }
 
 // New returns an Exporter.
 func New(cfg Config) *Exporter {
-	return &Exporter{
+	e := &Exporter{
 		cfg: cfg, rounds: make(chan struct{}, roundsAtOnce), slow: map[api.Ref]time.Time{},
-		own: sync.OnceValue(func() ownNames { return namesOf(cfg.Own()) }),
+		own:     sync.OnceValue(func() ownNames { return namesOf(cfg.Own()) }),
+		pushes:  pushes{series: map[string]pushed{}, counts: map[string]int{}},
+		changed: make(chan struct{}, 1), hurry: make(chan chan struct{}),
 	}
+	e.restored = sync.OnceFunc(e.restore)
+	return e
 }
 
 // result is one scrape.
@@ -95,6 +107,7 @@ func (e *Exporter) Page(ctx context.Context) func(w io.Writer, own []*dto.Metric
 	for _, p := range e.pushed(api.Ref{}, results) {
 		blocks = append(blocks, &block{family: p.family, lines: p.line()})
 	}
+	e.awaitCounters(ctx)
 	if len(blocks) == 0 {
 		return nil
 	}

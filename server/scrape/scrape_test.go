@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -42,6 +43,7 @@ func newPrograms(t *testing.T, h http.HandlerFunc) *programs {
 		Endpoint: func(api.Ref) (api.Endpoint, bool) { return ep, !p.asleep.Load() },
 		Own:      func() []*dto.MetricFamily { return ownFamilies(t) },
 		Node:     "n1", Domain: "example.test", Now: func() time.Time { return p.now },
+		File: filepath.Join(t.TempDir(), "pushed"), Logger: slog.Default(),
 	})
 	return p
 }

@@ -154,11 +154,16 @@ func merge(parts []Past, now time.Time) api.Series {
 func (f *Figures) point(at time.Time) api.Point {
 	t := f.Traffic()
 	p := api.Point{At: at, Requests: t.Requests, Errors: t.Errors, Wakes: uint64(f.Wakes), CPU: math.Round(f.CPU*1000) / 1000, Memory: f.Memory}
-	if f.Answers > 0 {
-		p.Latency = (f.Took / time.Duration(f.Answers)).Round(time.Microsecond).Seconds()
+	if f.Answers == 0 {
+		return p
 	}
+	mean := f.Took / time.Duration(f.Answers)
+	p.Latency = mean.Round(time.Microsecond).Seconds()
 	if f.Latencies != nil {
-		p.Slow = f.Latencies.Quantile(0.99).Round(time.Microsecond).Seconds()
+		// The buckets are coarse, but the sum is exact. The slowest answers can't have taken more than
+		// all together, and the figure for slow answers is never below the mean.
+		most := f.Took / time.Duration(f.Answers/100+1)
+		p.Slow = max(mean, min(most, f.Latencies.Quantile(0.99))).Round(time.Microsecond).Seconds()
 	}
 	return p
 }

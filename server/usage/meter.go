@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"iter"
+	"log/slog"
 	"maps"
 	"sync"
 	"syscall"
@@ -28,6 +29,8 @@ type View interface {
 // Config is what a [Meter] reads. Only Groups may be nil.
 type Config struct {
 	DataDir string
+	File    string // holds the figures from [Meter.Save] to the next meter's first sample
+	Logger  *slog.Logger
 	View    func() View
 	Router  *route.Router
 	PIDs    func() map[api.Ref]int
@@ -111,6 +114,9 @@ func (m *Meter) freshen() {
 
 // sample books all that has happened since the last sample. m.mu is held.
 func (m *Meter) sample() {
+	if m.sampled.IsZero() {
+		m.restore()
+	}
 	now, elapsed := m.cfg.Now(), time.Since(m.began)
 	from := m.sampled
 	if from.IsZero() {

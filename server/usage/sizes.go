@@ -63,6 +63,15 @@ func (s *Sizes) Of(ref api.Ref) (used api.Size, current bool) {
 	return known.used, ok && !s.due[ref]
 }
 
+// assume notes a size that holds until the instance's data is measured.
+func (s *Sizes) assume(ref api.Ref, used api.Size) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if _, known := s.all[ref]; !known {
+		s.all[ref], s.due[ref], s.changed[ref] = size{used: used}, true, used
+	}
+}
+
 func (s *Sizes) takeChanged() map[api.Ref]api.Size {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -5,7 +5,9 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"log/slog"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -125,7 +127,7 @@ func TestSleepersAreMeasuredAndSentOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.Meter = NewMeter(Config{
-			DataDir: ".", View: view, Router: router, Sizes: sizes, Now: time.Now,
+			DataDir: ".", File: filepath.Join(t.TempDir(), "usage"), Logger: slog.Default(), View: view, Router: router, Sizes: sizes, Now: time.Now,
 			PIDs: func() map[api.Ref]int { return nil }, CertificateEnds: func() time.Time { return time.Time{} },
 		})
 		go sizes.Run(t.Context(), SizesConfig{Node: "n", View: view, Stirred: s.takeStirred, Measure: s.measure})
