@@ -28,6 +28,16 @@ func AlertKinds() []AlertKind {
 	}
 }
 
+// OfService reports whether alerts of this kind name a service. The others are about servers or the cluster.
+func (k AlertKind) OfService() bool {
+	switch k {
+	case AlertRolloutFailed, AlertErrorRate, AlertInstanceFailed, AlertQuotaFull, AlertReplicaOld:
+		return true
+	default:
+		return false
+	}
+}
+
 // Alert is a condition that holds. GET /api/alerts lists them.
 type Alert struct {
 	Kind AlertKind `json:"kind"`

@@ -66,6 +66,12 @@ type Receiver struct {
 	Source   Source         `json:"source,omitempty"`
 	Revision uint64         `json:"revision,omitempty"`
 	Status   ReceiverStatus `json:"status,omitzero"`
+	// SecretsRevision is the revision at which the URL or the password last changed.
+	SecretsRevision uint64 `json:"secrets_revision,omitempty"`
+	// DeclaredBy names the servers whose files declare it as it is.
+	DeclaredBy []string `json:"declared_by,omitempty"`
+	// Warnings say which of its settings have no effect.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // ReceiverSecrets lead to a receiver.
@@ -79,6 +85,8 @@ type ReceiverSecrets struct {
 // ReceiverStatus says how the deliveries to a receiver go.
 type ReceiverStatus struct {
 	DeliveredAt time.Time `json:"delivered_at,omitzero"`
+	// TestedAt is when it last took a test message.
+	TestedAt time.Time `json:"tested_at,omitzero"`
 	// Problem says why the last delivery has failed. None has worked since FailingSince.
 	Problem      string    `json:"problem,omitempty"`
 	FailingSince time.Time `json:"failing_since,omitzero"`
@@ -124,6 +132,11 @@ func (r *Receiver) Validate() error {
 	check(&c, len(r.Services) <= 100, "services", len(r.Services), "at most 100")
 	for _, name := range r.Services {
 		c.name("services", name)
+	}
+	if len(r.Services) > 0 && len(r.Kinds) > 0 && !slices.ContainsFunc(r.Kinds, AlertKind.OfService) {
+		fitting := slices.DeleteFunc(AlertKinds(), func(k AlertKind) bool { return !k.OfService() })
+		check(&c, false, "services", strings.Join(r.Services, ","),
+			"none, since no chosen kind of alert is about a service; or add a kind that is: "+oneOf[AlertKind](fitting).String())
 	}
 	check(&c, 0 <= *r.After && *r.After <= day, "after", *r.After, durationRange{0, day})
 	check(&c, Duration(5*time.Minute) <= r.Repeat && r.Repeat <= 365*day, "repeat", r.Repeat, durationRange{Duration(5 * time.Minute), 365 * day})

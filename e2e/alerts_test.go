@@ -188,7 +188,13 @@ func TestReceiversByFileAndCommand(t *testing.T) {
 	want(0, "is set", "alerts", "set", "own", "--type", "webhook", "--url", url)
 	want(1, "allow_private", "alerts", "test", "own")
 	want(0, "is set", "alerts", "set", "own", "--allow-private")
+	want(0, "no service pyy", "alerts", "set", "own", "--service", "pyy")
+	want(0, "no service pyy", "alerts")
+	want(2, "--service", "alerts", "set", "own", "--kind", "disk_full")
+	want(0, "never gets disk_full", "alerts", "set", "own", "--kind", "disk_full,error_rate")
 	want(0, "own has taken", "alerts", "test")
+	want(0, "ago (test)", "alerts")
+	want(0, "FILE OF", "alerts")
 	if got := in.await(t, "firing", "test"); len(got) != 2 {
 		t.Errorf("got %q, want a test for each receiver", got)
 	}
@@ -199,7 +205,20 @@ func TestReceiversByFileAndCommand(t *testing.T) {
 	}
 	s.run("reload")
 	want(3, "no receiver file", "alerts", "test", "file")
+	want(0, "is set", "alerts", "set", "file", "--type", "webhook", "--url", url)
+	for _, step := range [][2]string{{fmt.Sprintf("[alert.file]\ntype = 'webhook'\nurl = '%s2'\n", url), "[alert.file] has replaced"}, {}} {
+		if err := os.WriteFile(s.config, []byte(step[0]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		want(0, step[1], "reload")
+	}
 	want(0, "is removed", "alerts", "rm", "own")
+	out := s.run("history", "--all")
+	for text, n := range map[string]int{"ten has started": 1, "read its configuration again": 3, "receiver file has another URL": 1, "receiver own; by user ": 1, "alert-": 0} {
+		if strings.Count(out, text) != n {
+			t.Errorf("want %q %d times in\n%s", text, n, out)
+		}
+	}
 	want(0, "nobody is told", "alerts")
 	_ = filepath.WalkDir(s.dataDir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.Type().IsRegular() && d.Name() != "reserve" {

@@ -57,8 +57,29 @@ func (a *app) showAlerts(ctx context.Context) error {
 		if r.Status.Problem != "" {
 			a.tell("warning", "receiver "+r.Name+": "+r.Status.Problem)
 		}
+		a.warnOfReceiver(r)
 	}
 	return err
+}
+
+func (a *app) warnOfReceiver(r *api.Receiver) {
+	for _, w := range r.Warnings {
+		a.tell("warning", "receiver "+r.Name+": "+w)
+	}
+}
+
+// warnOfDeclared tells what a reload has done to the receivers that there were before it.
+func (a *app) warnOfDeclared(ctx context.Context, before []*api.Receiver) {
+	after, _ := fetch(ctx, a, "listing receivers", answerTime, (*client.Client).Receivers) // the reload has worked
+	for _, r := range after {
+		if r.Source != api.SourceFile {
+			continue
+		}
+		if slices.ContainsFunc(before, func(was *api.Receiver) bool { return was.Name == r.Name && was.Source == api.SourceAPI }) {
+			a.tell("warning", fmt.Sprintf("[alert.%s] has replaced the receiver that 'ten alerts set' or Terraform had made: to have both, rename the table and set %[1]s again", r.Name))
+		}
+		a.warnOfReceiver(r)
+	}
 }
 
 func (a *app) alertTable(all []*api.Alert) *table {
@@ -77,12 +98,15 @@ func (a *app) receiverTable(all []*api.Receiver) *table {
 		{title: "FOR", min: 8, drop: 1},
 		{title: "AFTER", right: true, drop: 2},
 		{title: "REPEAT", right: true, drop: 3},
+		{title: "FILE OF", optional: true, min: 8},
 		{title: "LAST DELIVERY"},
 	}}
 	for _, r := range all {
 		last := "none yet"
 		if s := r.Status; s.Problem != "" {
 			last = "failing for " + ago(a.now().Sub(s.FailingSince))
+		} else if s.TestedAt.After(s.DeliveredAt) {
+			last = ago(a.now().Sub(s.TestedAt)) + " ago (test)"
 		} else if !s.DeliveredAt.IsZero() {
 			last = ago(a.now().Sub(s.DeliveredAt)) + " ago"
 		}
@@ -94,7 +118,9 @@ func (a *app) receiverTable(all []*api.Receiver) *table {
 			chosen += " of " + strings.Join(r.Services, ",")
 		}
 		r.SetDefaults()
-		t.rows = append(t.rows, []string{r.Name, string(r.Type), cmp.Or(strings.Join(r.To, ","), r.Host), chosen, r.After.String(), r.Repeat.String(), last})
+		t.rows = append(t.rows, []string{
+			r.Name, string(r.Type), cmp.Or(strings.Join(r.To, ","), r.Host), chosen, r.After.String(), r.Repeat.String(), strings.Join(r.DeclaredBy, ","), last,
+		})
 	}
 	return t
 }
@@ -208,6 +234,7 @@ func (a *app) setReceiver(cmd *cobra.Command, flags *config.Alert) error {
 	if err != nil {
 		return err
 	}
+	a.warnOfReceiver(set)
 	return a.printResult(set, "receiver %s is set; 'ten alerts test %[1]s' sends it a message", set.Name)
 }
 

@@ -31,11 +31,13 @@ loads an app's new code.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			a.aged = true // the answer comes from the old server, which has no leader any more
 			var before uint64
+			var receivers []*api.Receiver
 			out, err := fetch(cmd.Context(), a, "reloading", waitTime, func(c *client.Client, ctx context.Context) (*api.UpgradeResult, error) {
 				if _, err := c.Services(ctx); err != nil {
 					return nil, err
 				}
 				before = c.Index()
+				receivers, _ = c.Receivers(ctx) // an older server has none
 				return c.Upgrade(ctx, api.UpgradeRequest{})
 			})
 			if api.CodeOf(err) == api.CodeFailed {
@@ -52,6 +54,7 @@ loads an app's new code.`,
 					a.tell("warning", w)
 				}
 			}
+			a.warnOfDeclared(cmd.Context(), receivers)
 			return a.awaitFile(cmd.Context(), before, p)
 		},
 	}

@@ -34,13 +34,15 @@ func (s Values) Load(v *state.View, name string, into any) error {
 	return json.Unmarshal(text, into)
 }
 
-// Store fails if the value has changed since v.
-func (s Values) Store(ctx context.Context, v *state.View, name string, value any) error {
+// Store fails if the value has changed since v. The notes go into the history.
+func (s Values) Store(ctx context.Context, v *state.View, name string, value any, notes ...state.Note) error {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return err
 	}
-	return s.State.PutSealed(ctx, s.Seal(name, text, new(Revision(v, name))))
+	put := s.Seal(name, text, new(Revision(v, name)))
+	put.Notes = notes
+	return s.State.PutSealed(ctx, put)
 }
 
 // Delete fails if the value is missing, or has changed since v.

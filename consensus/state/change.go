@@ -6,7 +6,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-// ReasonsVersion is the state version that Command.Actor and Placement.Why came with.
+// ReasonsVersion is the state version that Command.Actor, Placement.Why and PutSealed.Notes came with.
 const ReasonsVersion = 5
 
 // Change is a command that has had an effect. All of it is shared and must not be changed. The
@@ -36,7 +36,8 @@ func (c Change) Timeline(service string) []api.HistoryEntry {
 }
 
 func (c *Command) hasReasons() bool {
-	return c.Actor != "" || c.Place != nil && slices.ContainsFunc(c.Place.Placements, func(p Placement) bool { return p.Why != "" })
+	return c.Actor != "" || c.PutSealed != nil && len(c.PutSealed.Notes) > 0 ||
+		c.Place != nil && slices.ContainsFunc(c.Place.Placements, func(p Placement) bool { return p.Why != "" })
 }
 
 // WithoutReasons returns a copy of placements that members before [ReasonsVersion] can read.

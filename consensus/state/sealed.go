@@ -26,6 +26,14 @@ type PutSealed struct {
 	Value    []byte  `json:"value"`
 	SecretID string  `json:"secret_id"`
 	IfMatch  *uint64 `json:"if_match,omitempty"`
+	// Notes say what has changed in the value, for [Change]. The state does not keep them.
+	Notes []Note `json:"notes,omitempty"`
+}
+
+// Note tells of one thing in a sealed value. It is not encrypted, so it must hold no secret.
+type Note struct {
+	Kind string `json:"kind"` // "created", "changed" or "removed"
+	Text string `json:"text"`
 }
 
 func (c *PutSealed) apply(t *txn) (any, error) {

@@ -34,8 +34,12 @@ type receiver struct {
 	api.Receiver
 	// Audience is the revision since which the messages go to the same people.
 	Audience uint64 `json:"audience"`
-	// Files are the ids of the servers whose files declare it.
+	// Files are the ids of the servers whose files declare it as it is.
 	Files []string `json:"files,omitempty"`
+	// Overruled are the other ways in which files declare it, the last to be read at the end.
+	Overruled []declaration `json:"overruled,omitempty"`
+	// Tested is when its audience last took a test message.
+	Tested time.Time `json:"tested,omitzero"`
 }
 
 func (r receiver) wants(a api.Alert) bool {
@@ -80,6 +84,7 @@ func (k *Keeper) receiverIn(v *state.View, name string) (receiver, error) {
 func (k *Keeper) shown(v *state.View, r receiver) *api.Receiver {
 	out := r.Receiver
 	out.Secrets, out.Status = api.ReceiverSecrets{}, k.ledgerIn(v, r).Status
+	out.Status.TestedAt, out.DeclaredBy, out.Warnings = r.Tested, memberNames(v, r.Files), r.warnings(v)
 	return &out
 }
 
@@ -120,12 +125,16 @@ func (k *Keeper) change(ctx context.Context, f func(*state.View, []receiver) ([]
 		if err := v.Allows(&state.Command{DeleteSealed: &state.DeleteSealed{}}); err != nil {
 			return err
 		}
-		if err = k.cfg.Sealed.Store(ctx, v, sealedReceivers, next); api.CodeOf(err) == api.CodeStaleRevision {
+		by, notes := ctx, notesOf(have, next)
+		if len(notes) == 0 { // bookkeeping has no actor, and so makes no record
+			by = k.asNode(ctx)
+		}
+		if err = k.cfg.Sealed.Store(by, v, sealedReceivers, next, notes...); api.CodeOf(err) == api.CodeStaleRevision {
 			continue
 		}
 		for _, r := range have {
 			if _, stays := find(next, r.Name); !stays && err == nil {
-				_ = k.cfg.Sealed.Delete(ctx, k.cfg.State.View(), ledgerPrefix+r.Name) // one that stays is of another audience
+				_ = k.cfg.Sealed.Delete(k.asNode(ctx), k.cfg.State.View(), ledgerPrefix+r.Name) // one that stays is of another audience
 			}
 		}
 		return err
@@ -150,20 +159,27 @@ func put(all []receiver, r api.Receiver, revision uint64) ([]receiver, error) {
 	if err := cmp.Or(r.Validate(), r.ValidateSecrets()); err != nil {
 		return nil, err
 	}
-	if exists && r.Equal(&have.Receiver) && r.Secrets == have.Secrets && r.Source == have.Source {
+	if exists && same(&r, &have.Receiver) && r.Source == have.Source {
 		return all, nil
 	}
 	if !exists || r.Type != have.Type || r.Secrets.URL != have.Secrets.URL || !slices.Equal(r.To, have.To) {
-		all[i].Audience = revision
+		all[i].Audience, all[i].Tested = revision, time.Time{}
 	}
 	u, err := url.Parse(r.Secrets.URL)
 	if err != nil {
 		return nil, errBadURL
 	}
 	r.Host, r.Revision, r.Status = u.Host, revision, api.ReceiverStatus{}
+	r.SecretsRevision, r.DeclaredBy, r.Warnings = have.SecretsRevision, nil, nil
+	if r.Secrets != have.Secrets {
+		r.SecretsRevision = revision
+	}
 	all[i].Receiver = r
 	return all, nil
 }
+
+// same reports whether two receivers have the same settings and secrets.
+func same(a, b *api.Receiver) bool { return a.Equal(b) && a.Secrets == b.Secrets }
 
 // keptSecrets completes the secrets of a put. A stored password never goes to another URL.
 func keptSecrets(r, have api.Receiver) api.ReceiverSecrets {
@@ -179,10 +195,8 @@ func keptSecrets(r, have api.Receiver) api.ReceiverSecrets {
 
 // mayChange returns an error if a member's file declares the receiver, or its revision is another.
 func mayChange(v *state.View, name string, have receiver, ifMatch *uint64) error {
-	for _, id := range have.Files {
-		if n, ok := v.Node(id); ok {
-			return api.Errorf(api.CodeConflict, "change receiver %s: the tenement.toml of %s declares it: change [alert.%[1]s] there and run 'ten reload'", name, n.Name)
-		}
+	if names := memberNames(v, have.allFiles()); len(names) > 0 {
+		return api.Errorf(api.CodeConflict, "change receiver %s: the tenement.toml of %s declares it: change [alert.%[1]s] there and run 'ten reload'", name, names[0])
 	}
 	if ifMatch != nil && *ifMatch != have.Revision {
 		return api.Errorf(api.CodeStaleRevision, "change receiver %s: its revision is %d, not %d", name, have.Revision, *ifMatch)
@@ -201,7 +215,7 @@ func (k *Keeper) PutReceiver(ctx context.Context, r api.Receiver, ifMatch *uint6
 			return nil, err
 		}
 		i, _ := find(all, r.Name)
-		all[i].Files = nil
+		all[i].Files, all[i].Overruled = nil, nil
 		if stored = all[i]; stored.Revision == have.Revision {
 			return all, nil
 		}
@@ -244,62 +258,24 @@ func (k *Keeper) TestReceiver(ctx context.Context, name string) error {
 	if err := k.send(ctx, r, message{Started: []entry{{Alert: test}}, At: now}); err != nil {
 		return api.Errorf(api.CodeFailed, "send a test to %s: %w", name, err)
 	}
+	k.noteTest(ctx, r, now)
 	return nil
 }
 
-// Declare stores the receivers of this server's file, and removes those that no file declares any more.
-// [Keeper.Run] tries again after a failure.
-func (k *Keeper) Declare(ctx context.Context) {
-	if k.cfg.Declared == nil {
-		return
-	}
-	declared, err := k.cfg.Declared()
-	if err == nil {
-		err = k.declare(ctx, declared)
-	}
-	if err == nil {
-		k.undeclared.Store(nil)
-		return
-	}
-	why := err.Error()
-	if len(declared) == 0 && api.CodeOf(err) == api.CodeUnavailable {
-		why = "" // probably there is nothing to do
-	}
-	if was := k.undeclared.Swap(&why); why != "" && (was == nil || *was != why) {
-		k.cfg.Logger.Warn("the file's receivers of alerts are not in effect yet", "error", err)
-	}
-}
-
-func (k *Keeper) declare(ctx context.Context, declared []api.Receiver) error {
+// noteTest stores that a receiver has taken a test message. The test has worked even if this fails.
+func (k *Keeper) noteTest(ctx context.Context, tested receiver, at time.Time) {
 	if _, stale := k.cfg.State.Stale(); stale {
-		return api.Errorf(api.CodeUnavailable, "there is no leader")
+		return
 	}
-	self := k.cfg.State.ID()
-	have, _ := k.receiversIn(k.cfg.State.View())
-	if len(declared) == 0 && !slices.ContainsFunc(have, func(r receiver) bool { return slices.Contains(r.Files, self) }) {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(k.asNode(ctx), declareWait)
+	ctx, cancel := context.WithTimeout(ctx, declareWait)
 	defer cancel()
-	return k.change(ctx, func(v *state.View, all []receiver) (next []receiver, err error) {
-		for _, r := range all {
-			if slices.Contains(r.Files, self) && !slices.ContainsFunc(declared, func(d api.Receiver) bool { return d.Name == r.Name }) {
-				r.Files = slices.DeleteFunc(slices.Clone(r.Files), func(id string) bool { _, member := v.Node(id); return id == self || !member })
-				if len(r.Files) == 0 {
-					continue
-				}
-			}
-			next = append(next, r)
+	err := k.change(ctx, func(_ *state.View, all []receiver) ([]receiver, error) {
+		if i, ok := find(all, tested.Name); ok && all[i].Audience == tested.Audience {
+			all[i].Tested = at.UTC()
 		}
-		for _, r := range declared {
-			r.Source = api.SourceFile
-			if next, err = put(next, r, v.Index()+1); err != nil {
-				return nil, err
-			}
-			if i, _ := find(next, r.Name); !slices.Contains(next[i].Files, self) {
-				next[i].Files = append(slices.Clone(next[i].Files), self)
-			}
-		}
-		return next, nil
+		return all, nil
 	})
+	if err != nil {
+		k.cfg.Logger.Warn("the time of a receiver's test is not stored", "receiver", tested.Name, "error", err)
+	}
 }

@@ -2,8 +2,12 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -116,7 +120,10 @@ func (l *loader) checkAlert(path []string, a *Alert) {
 	}
 	r, err := a.Receiver, error(nil)
 	if !l.elsewhere && !l.pushed {
-		if r, err = a.Read(); err != nil {
+		if !l.checkAlertFiles(path, a) {
+			return
+		}
+		if r, err = a.Read(); err != nil { // a file has changed just now
 			l.add(path, "files that can't be read", "readable ones", err.Error())
 			return
 		}
@@ -132,4 +139,33 @@ func (l *loader) checkAlert(path []string, a *Alert) {
 		}
 		l.add(at, quoted(f.Got), f.Want, "")
 	}
+}
+
+// checkAlertFiles reports whether all files of a table can be read.
+func (l *loader) checkAlertFiles(path []string, a *Alert) bool {
+	before := len(l.problems)
+	for _, f := range []struct{ key, name, holds string }{
+		{"url_file", a.URLFile, "the URL"}, {"password_file", a.PasswordFile, "the password"}, {"ca_file", a.CAFile, "certificates in PEM"},
+	} {
+		if _, err := readTLSFile(f.holds, f.name); err != nil {
+			cause := "it is empty"
+			if inner := errors.Unwrap(err); inner != nil {
+				cause = inner.Error()
+			}
+			l.add(append(slices.Clone(path), f.key), shownFile(f.name, f.key == "password_file"), "a readable file with "+f.holds, cause)
+		}
+	}
+	return len(l.problems) == before
+}
+
+// shownFile hides the name of a missing file if that may be the secret itself, given by mistake. A
+// URL or a key is told by its looks, and a password is not.
+func shownFile(name string, ofPassword bool) string {
+	if _, err := os.Lstat(name); err == nil || !ofPassword && !strings.Contains(filepath.ToSlash(name[len(filepath.VolumeName(name)):]), ":/") && !strings.Contains(name, "\n") {
+		return strconv.Quote(name)
+	}
+	if _, err := os.Stat(filepath.Dir(name)); err == nil {
+		return "a name in " + filepath.Dir(name) + " that may be the secret itself"
+	}
+	return "a name that may be the secret itself"
 }

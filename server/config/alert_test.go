@@ -12,7 +12,7 @@ const alerted = `
 [alert.chat]
 type = "slack"
 url = "https://chat.test/SECRET"
-kinds = ["server_down"]
+kinds = ["error_rate"]
 services = ["a"]
 after = 0
 repeat = "12h"
@@ -39,16 +39,20 @@ func TestAlertURLsAreRedacted(t *testing.T) {
 func TestAlertFiles(t *testing.T) {
 	const mail = "[alert.a]\ntype = 'mail'\nfrom = 'a@b.test'\nto = ['c@b.test']\n"
 	for text, want := range map[string]string{
-		mail + "url_file = 'url'\npassword_file = 'password'": "",
-		mail + "url_file = 'url'":                             "alert.a.password_file",
-		mail + "url_file = 'password'":                        "alert.a.url_file",
-		mail + "url_file = 'https://SECRET'":                  "no such file",
-		mail + "url = 'https://b.test/SECRET'":                ":5: alert.a.url",
-		mail + "url = 'smtp+insecure://u:SECRET@b.test'":      "only encrypted",
-		mail + "url = 'smtp://b.test'\nurl_file = 'url'":      "one of them",
-		mail + "url = 'smtp://b.test'\nkinds = ['down']":      "server_down",
-		"[alert]\nurl = 'https://b.test/SECRET'":              "[alert.ops]",
-		"[alert.a]\nurl = 'https://b.test/SECRET'":            "alert.a.type",
+		mail + "url_file = 'url'\npassword_file = 'password'":                   "",
+		mail + "url_file = 'url'":                                               "alert.a.password_file",
+		mail + "url_file = 'password'":                                          "alert.a.url_file",
+		mail + "url_file = 'https://SECRET'":                                    "no such file",
+		mail + "url = 'https://b.test/SECRET'":                                  ":5: alert.a.url",
+		mail + "url = 'smtp+insecure://u:SECRET@b.test'":                        "only encrypted",
+		mail + "url = 'smtp://b.test'\nurl_file = 'url'":                        "one of them",
+		mail + "url = 'smtp://b.test'\nkinds = ['down']":                        "server_down",
+		mail + "url_file = 'absent.url'":                                        `absent.url", want a readable file with the URL (no such file`,
+		mail + "url = 'smtp://b.test'\nca_file = 'absent'":                      ":6: alert.a.ca_file",
+		mail + "url_file = 'url'\npassword_file = 'SECRET'":                     ":6: alert.a.password_file",
+		mail + "url = 'smtp://b.test'\nkinds = ['disk_full']\nservices = ['a']": ":7: alert.a.services",
+		"[alert]\nurl = 'https://b.test/SECRET'":                                "[alert.ops]",
+		"[alert.a]\nurl = 'https://b.test/SECRET'":                              "alert.a.type",
 	} {
 		dir := t.TempDir()
 		for name, content := range map[string]string{fileName: text, "url": "\ufeffsmtp://u@b.test\r\n", "password": " SECRET \r\n"} {

@@ -92,7 +92,7 @@ func TestARolloutThatWentBackIsAnAlert(t *testing.T) {
 	}
 }
 
-// A receiver stays until no server's file declares it.
+// A receiver stays until no server's file declares it, and is as one of those files says.
 func TestReceiversOfTwoFiles(t *testing.T) {
 	t.Parallel()
 	file := fmt.Sprintf("[alert.chat]\ntype = 'slack'\nurl = 'http://%s'\n", nettest.Refusing(t))
@@ -111,11 +111,30 @@ func TestReceiversOfTwoFiles(t *testing.T) {
 	}
 	two := start("n2", "", file)
 	declaredBy("n2")
-	three := start("n3", "", file)
+	three := start("n3", "", file+"after = '3m'\n")
+	inEffect := func(after, by string, warnings int) {
+		awaitAlerts(t, "the file of "+by+" counts", func() bool {
+			r := surely(first.Client.Receiver(t.Context(), "chat"))
+			return r.After.String() == after && strings.Join(r.DeclaredBy, " ") == by && len(r.Warnings) == warnings
+		})
+	}
+	inEffect("3m", "n3", 1)
+	three.Stop()
+	three = start("n3", three.DataDir, "")
+	inEffect("1m", "n2", 0)
+	three.Stop()
+	three = start("n3", three.DataDir, file)
+	inEffect("1m", "n2 n3", 0)
 	two.Stop()
 	start("n2", two.DataDir, "")
 	declaredBy("n3")
 	three.Stop()
 	start("n3", three.DataDir, "")
 	declaredBy("nobody")
+	lines, _ := awaitRecords(t, first.Client, api.RecordQuery{},
+		"created: receiver chat, of type slack; by tenement.toml of n2", "changed: receiver chat has after = 3m instead of 1m; by tenement.toml of n3",
+		"changed: receiver chat has after = 1m instead of 3m; by tenement.toml of n3", "removed: receiver chat; by tenement.toml of n3")
+	if text := strings.Join(lines, "\n"); strings.Count(text, "receiver") != 4 || strings.Contains(text, "alert-") {
+		t.Errorf("the history tells of bookkeeping:\n%s", text)
+	}
 }
