@@ -15,7 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/acctest"
 )
 
-// A receiver is created, gets another URL, is imported and is destroyed.
+// A receiver is created, gets another URL, gets it back after a change from outside, is imported and is destroyed.
 func TestAlert(t *testing.T) {
 	var called atomic.Value
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { called.Store(r.URL.Path) }))
@@ -45,15 +45,26 @@ func TestAlert(t *testing.T) {
 			},
 		}
 	}
+	drifted := step(2)
+	drifted.PreConfig = func() {
+		r, err := c.Client.Receiver(t.Context(), "chat")
+		if err == nil {
+			r.Secrets.URL = hook.URL + "/other"
+			_, err = c.Client.PutReceiver(t.Context(), r, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	acctest.Run(t,
 		resource.TestStep{
 			Config:      c.HCL("resource \"ten_alert\" \"a\" {\nname = \"chat\"\ntype = \"slack\"\n}"),
-			ExpectError: regexp.MustCompile("Invalid url_wo"),
+			ExpectError: regexp.MustCompile("url_wo is required"),
 		},
-		step(1), step(2),
+		step(1), step(2), drifted,
 		resource.TestStep{
 			ResourceName: "ten_alert.a", ImportState: true, ImportStateId: "chat", ImportStateVerify: true,
-			ImportStateVerifyIdentifierAttribute: "name", ImportStateVerifyIgnore: []string{"secrets_wo_version"},
+			ImportStateVerifyIdentifierAttribute: "name", ImportStateVerifyIgnore: []string{"secrets_wo_version", "secrets_revision"},
 		},
 	)
 	if all, err := c.Client.Receivers(t.Context()); err != nil || len(all) > 0 {

@@ -36,6 +36,7 @@ type Model struct {
 	URLWO            types.String   `tfsdk:"url_wo"`
 	PasswordWO       types.String   `tfsdk:"password_wo"`
 	SecretsWOVersion types.Int64    `tfsdk:"secrets_wo_version"`
+	SecretsRevision  types.Int64    `tfsdk:"secrets_revision"`
 	Timeouts         timeouts.Value `tfsdk:"timeouts"`
 }
 
@@ -60,6 +61,9 @@ func (m *Model) Flatten(_ context.Context, r *api.Receiver) diag.Diagnostics {
 	m.Kinds, m.Services = managed.TextList(m.Kinds, r.Kinds), managed.TextList(m.Services, r.Services)
 	m.After, m.Repeat = units.FromDuration(m.After, *r.After), units.FromDuration(m.Repeat, r.Repeat)
 	m.AllowPrivate, m.CA = types.BoolValue(r.AllowPrivate), managed.Text(m.CA, r.CA)
+	if m.SecretsRevision.IsUnknown() { // only a write tells whose the secrets are
+		m.SecretsRevision = revisionOfSecrets(r)
+	}
 	return nil
 }
 
@@ -79,8 +83,8 @@ func New() resource.Resource {
 		},
 		Revision: func(r *api.Receiver) uint64 { return r.Revision },
 		Same:     (*api.Receiver).Equal, Validate: (*api.Receiver).Validate,
-		LooksAt: map[string][]string{"from": {"type"}, "to": {"type"}},
-		Claim:   claim, Secrets: secrets, Plan: plan, Track: warnOfProblem,
+		LooksAt: map[string][]string{"from": {"type"}, "to": {"type"}, "services": {"kinds"}},
+		Claim:   claim, Secrets: secrets, Plan: plan, Track: track,
 	})
 }
 
@@ -122,21 +126,51 @@ func secrets(ctx context.Context, s managed.Secrets[api.Receiver]) diag.Diagnost
 	return diags
 }
 
-// warnOfProblem shows failing deliveries in a plan, because a revoked URL changes no attribute.
-func warnOfProblem(_ context.Context, _ *client.Client, before, _ *Model, r *api.Receiver, _ managed.Private) (diags diag.Diagnostics) {
-	if before == nil && r.Status.Problem != "" {
+func revisionOfSecrets(r *api.Receiver) types.Int64 {
+	return types.Int64Value(int64(r.SecretsRevision)) //nolint:gosec // an index of the state
+}
+
+// track notices secrets that somebody else has changed. It warns of what changes no attribute, such as
+// a revoked URL.
+func track(ctx context.Context, c *client.Client, before, m *Model, r *api.Receiver, _ managed.Private) (diags diag.Diagnostics) {
+	if before != nil {
+		return nil
+	}
+	if !m.SecretsRevision.IsNull() && !m.SecretsRevision.Equal(revisionOfSecrets(r)) {
+		// The server that has answered may lag.
+		if newest, err := c.Receiver(client.Consistent(ctx), r.Name); err != nil || !m.SecretsRevision.Equal(revisionOfSecrets(newest)) {
+			m.SecretsRevision = types.Int64Null()
+			diags.AddWarning("Receiver "+r.Name+" has another URL or password", "Somebody has changed it outside Terraform. Its messages go to "+r.Host+".")
+		}
+	}
+	if err := claim(r); err != nil {
+		diags.AddWarning("A file has taken over receiver "+r.Name, "Terraform can't change it while "+err.Error()+".")
+	}
+	if r.Status.Problem != "" {
 		diags.AddWarning("Receiver "+r.Name+" does not take its alerts", "The cluster says: "+r.Status.Problem+".")
+	}
+	for _, w := range r.Warnings {
+		diags.AddWarning("A setting of receiver "+r.Name+" has no effect", "The cluster says: "+w+".")
 	}
 	return diags
 }
 
-// plan checks the secrets that are known. An imported receiver may go on without them.
+// plan checks the secrets that are known, and has them sent if the cluster may have others. An imported
+// receiver may go on without them.
 func plan(ctx context.Context, p managed.Planning[Model]) {
 	var m Model
 	diags := &p.Response.Diagnostics
 	diags.Append(p.Request.Config.Get(ctx, &m)...)
+	if p.State != nil && p.State.SecretsRevision.IsNull() && !m.URLWO.IsNull() {
+		diags.Append(p.Response.Plan.SetAttribute(ctx, path.Root("secrets_revision"), types.Int64Unknown())...)
+	}
 	kept := m.URLWO.IsNull() && p.State != nil && p.State.Type.Equal(m.Type) && p.State.Name.Equal(m.Name)
 	if kept || m.Type.IsUnknown() || m.URLWO.IsUnknown() || m.PasswordWO.IsUnknown() {
+		return
+	}
+	if m.URLWO.IsNull() {
+		diags.AddAttributeError(path.Root("url_wo"), "Missing url_wo",
+			"url_wo is required for a new receiver, and for one that gets another name or type. The cluster never tells the URL that it has.")
 		return
 	}
 	r := api.Receiver{Type: api.ReceiverType(m.Type.ValueString()), Secrets: m.secrets()}
@@ -173,6 +207,11 @@ func resourceSchema() schema.Schema {
 			"password_wo": secret("The password of the URL's user. Line ends at its end don't count."),
 			"secrets_wo_version": schema.Int64Attribute{
 				Optional: true, MarkdownDescription: "Change it to send `url_wo` and `password_wo` again. Any other change sends them too.",
+			},
+			"secrets_revision": schema.Int64Attribute{
+				Computed: true,
+				MarkdownDescription: "The cluster's revision of the URL and password, as of the last apply. It is null after an import, and once " +
+					"somebody else has changed them. The next apply then sends `url_wo` and `password_wo` again.",
 			},
 			"from":     text("The sender's address. Mail needs it."),
 			"to":       texts("The addresses that get the mail."),
