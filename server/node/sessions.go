@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/tenement-fleet/tenement/internal/localhost"
 	"github.com/tenement-fleet/tenement/server/httpapi"
 	"github.com/tenement-fleet/tenement/server/peering"
 )
@@ -27,8 +28,7 @@ func (n *Node) sessions() httpapi.Sessions {
 	}
 }
 
-// origin returns where a browser on this machine signs in. It prefers 127.0.0.1 to localhost, which
-// programs may share.
+// origin returns where a browser on this machine signs in.
 func (n *Node) origin() string {
 	secure := func(host string) string {
 		if n.cfg.TLSPort == 443 && net.ParseIP(host) == nil {
@@ -42,9 +42,20 @@ func (n *Node) origin() string {
 	case n.cfg.TLS.Enabled:
 		return secure(n.cfg.Domain)
 	case host == "", host == "localhost", ip.IsUnspecified():
-		host = "127.0.0.1"
+		host = n.printedOr("127.0.0.1")
+	case host == "127.0.0.1", ip.Equal(net.IPv6loopback):
+		host = n.printedOr(host)
 	case !ip.IsLoopback() && n.cfg.TLSPort != 0:
 		return secure(host)
 	}
 	return "http://" + net.JoinHostPort(host, n.httpPort)
+}
+
+// printedOr prefers the host that the server prints at its start to a loopback address, since a session
+// holds for one host. That host must mean this machine, and have no pages of programs.
+func (n *Node) printedOr(address string) string {
+	if host := n.cfg.Host(); localhost.Name(host) && !n.router.Shares(host) {
+		return host
+	}
+	return address
 }

@@ -68,3 +68,16 @@ func TestSessionInACluster(t *testing.T) {
 
 	ask(servertest.Start(t, servertest.Config{Name: "n1", DataDir: nodes[0].DataDir}), "GET", "/api/services", "", 200)
 }
+
+func TestTicketsAreForThePrintedHost(t *testing.T) {
+	t.Parallel()
+	n := servertest.Start(t, servertest.Config{TOML: app("", `"one"`)})
+	origin := func() string { return surely(n.Client.CreateTicket(t.Context())).Origin }
+	if got := origin(); !strings.HasPrefix(got, "http://localhost:") {
+		t.Errorf("got %s", got)
+	}
+	surely(n.Client.PutRoute(t.Context(), &api.Route{Name: "r", Paths: []string{"/shop"}, Backends: []api.Backend{{Service: "app"}}}, nil))
+	if got := origin(); !strings.HasPrefix(got, "http://127.0.0.1:") {
+		t.Errorf("with a program on localhost: %s", got)
+	}
+}
