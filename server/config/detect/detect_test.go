@@ -144,3 +144,20 @@ func FuzzIn(f *testing.F) {
 		}
 	})
 }
+
+func TestPythonPrintsAtOnce(t *testing.T) {
+	const line = `env.PYTHONUNBUFFERED = "1"`
+	for _, tt := range projects {
+		if app := tt.files.app(); strings.Contains(string(app.Text()), line) != strings.Contains(app.Command, "python") {
+			t.Errorf("%s", app.Text())
+		}
+	}
+	for command, want := range map[string]bool{
+		"'/my versions/python3.13' -m a": true, ".venv/bin/celery worker": true, "gunicorn a:b": true, "./app.py": true, "uv run a": true,
+		"/srv/python/server": false, "node flask.js": false,
+	} {
+		if app := (App{Starter: config.Starter{Command: command}}); strings.Contains(string(app.Text()), line) != want {
+			t.Errorf("%s", app.Text())
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"maps"
 	"regexp"
 	"strings"
 )
@@ -10,11 +11,23 @@ var (
 	appFactory   = regexp.MustCompile(`(?ms)^def (create_app|make_app)\(.*?\b(Flask|FastAPI)\(`)
 	djangoSQLite = regexp.MustCompile(`["']NAME["']:.*BASE_DIR\s*[/,]\s*["'](\w[\w.-]*)`)
 	djangoMedia  = regexp.MustCompile(`(?m)^MEDIA_ROOT\s*=.*BASE_DIR\s*[/,]\s*["'](\w[\w.-]*)/?["']\)*\s*$`)
-	gunicorn     = regexp.MustCompile(`(?m)(^|["'])gunicorn\b`)
+	// runsPython matches a command with an interpreter, a script, a server or a program of a virtual environment.
+	runsPython = regexp.MustCompile(`(^|[\s/'"])(python[\d.]*|pypy3?|gunicorn|uvicorn|hypercorn|daphne|granian|waitress-serve|flask|fastapi|streamlit|(uv|poetry|pipenv) run|[\w.-]+\.py|\.?venv/bin/[\w.-]+)($|[\s'"])`)
+	gunicorn   = regexp.MustCompile(`(?m)(^|["'])gunicorn\b`)
 )
 
 // pythonFiles are the places of an app's object, the likeliest first.
 var pythonFiles = []string{"app.py", "main.py", "wsgi.py", "*.py", "*/main.py", "*/app.py", "*/__init__.py", "src/*/*.py"}
+
+// Text returns the app's tenement.toml. Python holds back what it prints to a pipe, unless it is told not to.
+func (a *App) Text() []byte {
+	s := a.Starter
+	if runsPython.MatchString(s.Command) {
+		s.Env = map[string]string{"PYTHONUNBUFFERED": "1"}
+		maps.Copy(s.Env, a.Env)
+	}
+	return s.Text()
+}
 
 // python returns the interpreter of the project's own virtual environment, else that of PATH.
 func (p *project) python() string {
