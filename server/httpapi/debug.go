@@ -23,7 +23,7 @@ import (
 var (
 	clusterRoutes = []string{
 		"/api/cluster", "/api/services", "/api/instances", "/api/fleets", "/api/routes", "/api/jobs", "/api/storage/replicas",
-		"/api/backup", "/api/secret", "/api/usage", "/api/alerts", "/api/history?limit=10000",
+		"/api/backup", "/api/secret", "/api/usage", "/api/alerts", "/api/alerts/receivers", "/api/history?limit=10000",
 	}
 	serverRoutes = []string{"/api/node", "/api/telemetry", "/api/tls/status"}
 )

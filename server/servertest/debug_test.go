@@ -7,14 +7,18 @@ import (
 	"encoding/base64"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/runtime/backup"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/fake"
@@ -38,7 +42,13 @@ func debugArchive(t *testing.T, n *servertest.Node) (files map[string]string, si
 }
 
 func TestDebugHoldsNoSecret(t *testing.T) {
-	t.Parallel()
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Bearer%20PLANTED-header")
+	var traced atomic.Bool
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // refuses, and repeats the secret
+		http.Error(w, r.URL.Path+" "+r.Header.Get("Authorization"), http.StatusUnauthorized)
+		traced.CompareAndSwap(false, strings.Contains(r.Header.Get("Authorization"), "PLANTED-header"))
+	}))
+	t.Cleanup(echo.Close)
 	ctx, dir := t.Context(), servertest.TempDir(t)
 	m := machine(t, func(driver.Spec) fake.Behaviour {
 		return fake.Behaviour{Output: "Error: PLANTED-output\n", ExitAfter: time.Millisecond, ExitCode: 3}
@@ -59,10 +69,19 @@ command = "no-such-program PLANTED-absent"
 isolation = "process"
 [instances]
 app = ["one"]
+[traces]
+endpoint = "` + echo.URL + `"
+ratio = 1
+[alert.hook]
+type = "webhook"
+url = "` + echo.URL + `/PLANTED-path?key=PLANTED-key"
+allow_private = true
+after = 0
 `})
 	if in := first.Wait(ref("one"), api.StateFailed); !strings.Contains(in.Observed.Reason, "PLANTED-output") {
 		t.Fatalf("the reason quotes no output: %s", in.Observed.Reason)
 	}
+	surely(first.HTTP.Do(surely(http.NewRequestWithContext(ctx, http.MethodGet, "http://one.app.localhost/", nil)))).Body.Close()
 	second := servertest.Start(t, servertest.Config{Name: "n2", Machine: m, Join: []*servertest.Node{first}})
 	c := second.Client
 	surely(c.ChangeSettings(ctx, ref("one"), api.SettingsChange{Env: map[string]string{"OWN": "PLANTED-own", "SEALED": "PLANTED-sealed"}, SecretEnv: []string{"SEALED"}}))
@@ -70,6 +89,17 @@ app = ["one"]
 		Name: "shop", Hosts: []string{"shop.test"}, Backends: []api.Backend{{Service: "app"}},
 		Guard: &api.Guard{Users: []api.GuardUser{{Name: "ann", Password: "PLANTED-password"}}},
 	}, nil))
+	surely(c.PutReceiver(ctx, &api.Receiver{
+		Name: "ops", Type: api.ReceiverMail, From: "ten@a.test", To: []string{"ops@a.test"}, AllowPrivate: true, After: new(api.Duration),
+		Secrets: api.ReceiverSecrets{URL: "smtp://PLANTED-user@" + nettest.Refusing(t), Password: "PLANTED-smtp"},
+	}, nil))
+	surely(c.PutACME(ctx, &api.ACME{
+		Email: "ops@a.test", Directory: "https://" + nettest.Refusing(t), DNSProvider: "httpreq", SkipCheck: true,
+		Secrets: api.ACMESecrets{DNS: map[string]string{"HTTPREQ_ENDPOINT": echo.URL, "HTTPREQ_USERNAME": "u", "HTTPREQ_PASSWORD": "PLANTED-dns"}},
+	}, nil))
+	awaitAlerts(t, "the collector and both receivers have refused", func() bool {
+		return traced.Load() && !slices.ContainsFunc(surely(c.Receivers(ctx)), func(r *api.Receiver) bool { return r.Status.Problem == "" })
+	})
 	key := surely(backup.NewKey())
 	surely(c.PutBackupPlan(ctx, &api.BackupPlan{To: filepath.Join(dir, "backups"), Secrets: api.BackupSecrets{Key: key}}, nil))
 	token := surely(c.CreateToken(ctx, api.TokenRequest{}))
@@ -95,7 +125,8 @@ app = ["one"]
 	for name, want := range map[string]string{
 		"cluster/health.json": "ended with exit code 3", "cluster/history.json": "secret variable SEALED set", "cluster/services.json": `"PLAIN":"[hidden]"`,
 		"cluster/instances.json": `"OWN":"[hidden]"`, "cluster/routes.json": "shop.test", "cluster/backup.json": "backups", "cluster/cluster.json": `"version": "test"`,
-		"servers/n1/config.json": `"node_name": "n1"`, "servers/n1/log.jsonl": "instance failed", "servers/n2/log.jsonl": "putRoute",
+		"cluster/alerts-receivers.json": `"name":"ops"`,
+		"servers/n1/config.json":        `"node_name": "n1"`, "servers/n1/log.jsonl": "instance failed", "servers/n2/log.jsonl": "putRoute",
 		"servers/n1/metrics.txt": "tenement_cluster_unwell", "servers/n1/goroutines.txt": "raft", "servers/n1/machine.txt": "MemTotal",
 	} {
 		if !strings.Contains(files[name], want) {
