@@ -40,7 +40,7 @@ func TestLastNight(t *testing.T) {
 		})
 		t.Logf("ten history %s\n%s", args, out)
 	}
-	night := []string{"weight from 100 to 30", " moved ", " is down: ", "it is meant to run"}
+	night := []string{"weight from 100 to 30", " moved ", " is down, and ", "it was not running, and is set to run"}
 	tells(rest[0], "app:a", night...)
 	leader.start()
 	night = night[:3] // the first start is known again

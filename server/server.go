@@ -204,9 +204,15 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 
 func (s *server) nodeConfig(uncounted func(api.Ref) bool) node.Config {
 	_, port, _ := net.SplitHostPort(s.door(listenerHTTP).Addr().String())
+	start := node.StartFresh
+	if len(s.past) > 0 {
+		start = node.StartResumed
+	} else if s.before != nil {
+		start = node.StartReload
+	}
 	return node.Config{
 		Config: s.cfg, Version: s.opts.Version, Logger: s.opts.Logger, Now: s.opts.Now, Drivers: s.opts.Drivers, Machine: s.able,
-		Guard: s.opts.Guard, Fatal: s.opts.Fatal, Upgrade: s.upgrade, HTTPPort: port, Uncounted: uncounted, Bound: s.bound,
+		Guard: s.opts.Guard, Fatal: s.opts.Fatal, Upgrade: s.upgrade, HTTPPort: port, Uncounted: uncounted, Bound: s.bound, Start: start,
 	}
 }
 

@@ -119,7 +119,7 @@ func (s *supervisor) meaning(before *machine, ev event) string {
 	case onSleep, onStop, onWantAsleep:
 		return "it was put to sleep"
 	case onWantRunning:
-		return "it is meant to run"
+		return "it was not running, and is set to run"
 	case onWantStopped:
 		return "it is held down"
 	case onIdle:

@@ -154,10 +154,14 @@ func (t *teller) command() {
 		about(api.Ref{}, "removed", "join token "+c.DeleteJoinToken.ID)
 	case c.PutSecret != nil:
 		about(api.Ref{}, "changed", fmt.Sprintf("the rotation of the cluster's secret is in phase %q", c.PutSecret.Phase))
+	case c.PutSealed != nil && len(c.PutSealed.Notes) > 0:
+		for _, n := range c.PutSealed.Notes {
+			t.say(decision, n.Text, api.Record{Kind: n.Kind, Text: n.Text})
+		}
 	case c.PutSealed != nil && t.actor != "":
-		about(api.Ref{}, "changed", "the cluster's setting "+c.PutSealed.Name)
+		about(api.Ref{}, "changed", settingInWords(c.PutSealed.Name))
 	case c.DeleteSealed != nil && t.actor != "":
-		about(api.Ref{}, "removed", "the cluster's setting "+c.DeleteSealed.Name)
+		about(api.Ref{}, "removed", settingInWords(c.DeleteSealed.Name))
 	case c.StartRun != nil && t.actor != "":
 		r, what := &c.StartRun.Request, "a command"
 		if r.Job != "" {

@@ -21,6 +21,15 @@ func (d *differences) value(name string, was, is any) {
 	}
 }
 
+// path names both paths of a URL. A query may hold a secret.
+func (d *differences) path(name, was, is string) {
+	a, _, _ := strings.Cut(was, "?")
+	b, _, _ := strings.Cut(is, "?")
+	if d.value(name, a, b); a == b && was != is {
+		*d = append(*d, changeInWords(name))
+	}
+}
+
 // variables names the variables that differ, and never their values.
 func (d *differences) variables(what string, was, is map[string]string) {
 	for _, name := range slices.Sorted(maps.Keys(is)) {
@@ -55,7 +64,7 @@ func (d *differences) fields(was, is any, except ...string) {
 		case showable(f.Type):
 			d.value(name, shown(x), shown(y))
 		case !reflect.DeepEqual(x.Interface(), y.Interface()) && (!empty(x) || !empty(y)):
-			*d = append(*d, name)
+			*d = append(*d, changeInWords(name))
 		}
 	}
 }

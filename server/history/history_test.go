@@ -185,14 +185,15 @@ func TestCommandsAreToldOnce(t *testing.T) {
 		describe("n1", state.StateVersion), describe("n2", state.StateVersion),
 		service("run SECRET", map[string]string{"A": "SECRET", "B": "SECRET"}, 0),
 		service("run SECRET2", map[string]string{"A": "SECRET2", "C": "SECRET"}, api.GiB),
-		instance, place("n2", 1, "new: best of 2 nodes"), shop(100), shop(10), n2Down, place("n1", 2, "n2 is down: its replica is there"),
+		instance, place("n2", 1, "new: best of 2 nodes, 3% full with it"), shop(100), shop(10), n2Down, place("n1", 2, "n2 is down: its replica is there"),
 	}
 	want := []string{
-		"joined n1 has joined the cluster, with ten 1", "joined n2 has joined the cluster, with ten 1", "created service app",
-		"changed service app: variable A changed, variable C set, variable B removed, command, memory_limit from 0B to 1GiB",
-		"created desired running, weight 100", "placed on n2: new: best of 2 nodes", "created route shop: shop.test to app:a=100 ann [2J",
-		"changed route shop: backends from app:a=100 to app:a=10 ann [2J", "down n2 is down: no answer for 5s",
-		"moved from n2 to n1: n2 is down: its replica is there",
+		"joined it has joined the cluster, with ten 1", "joined it has joined the cluster, with ten 1", "created service app",
+		"changed variable A changed, variable C set, variable B removed, its command has changed, memory_limit from 0B to 1GiB",
+		"created it is set to run, with weight 100", "placed on n2, because it is new, and n2 suits it best of 2 servers (3% full with it)",
+		"created route shop: shop.test to app:a=100 ann [2J",
+		"changed backends from app:a=100 to app:a=10 ann [2J", "down no answer for 5s",
+		"moved from n2 to n1: n2 is down, and its replica is there",
 	}
 	dir := t.TempDir()
 	start := func(commands []state.Command, want []string) int64 {
@@ -254,8 +255,23 @@ func TestRolloutStepsHaveTheirActor(t *testing.T) {
 		{Report: &state.Report{Node: "id-n1", Reports: []api.Report{running}}},
 		next, pause,
 	})
-	want := []string{"changed service app: command ann", "rollout revision 6: command ann", "rollout revision 6 is paused bob"}
+	want := []string{"changed its command has changed ann", "rollout revision 6: command ann", "rollout revision 6 is paused bob"}
 	if got := lines(t, s, api.RecordQuery{Service: "app", Limit: 3}); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestMetricsAreToldWithoutTheirQuery(t *testing.T) {
+	commands := []state.Command{describe("n1", state.StateVersion)}
+	for _, path := range []string{"", "/metrics", "/m?key=SECRET", "/m?key=SECRET2"} {
+		c := service("run", nil, 0)
+		c.PutService.Service.Metrics = path
+		commands = append(commands, c)
+	}
+	s := open(t, t.TempDir(), atNoon)
+	replay(t, s, commands)
+	want := []string{"changed metrics from none to /metrics", "changed metrics from /metrics to /m", "changed its setting metrics has changed"}
+	if got := lines(t, s, api.RecordQuery{Limit: 3}); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -56,7 +56,7 @@ func origin(i *api.Instance) string {
 	case i.Fleet != "":
 		return "a member of fleet " + i.Fleet
 	}
-	return fmt.Sprintf("desired %s, weight %d", i.Desired, i.EffectiveWeight())
+	return fmt.Sprintf("it is set to %s, with weight %d", desiredInWords(i.Desired), i.EffectiveWeight())
 }
 
 func (t *teller) whyRemoved(i *api.Instance) string {
@@ -73,7 +73,9 @@ func (t *teller) whyRemoved(i *api.Instance) string {
 
 func (t *teller) instanceChanges(was, is *api.Instance) string {
 	var d differences
-	d.value("desired", was.Desired, is.Desired)
+	if was.Desired != is.Desired {
+		d = append(d, "it is set to "+desiredInWords(is.Desired)+" and was set to "+desiredInWords(was.Desired))
+	}
 	d.value("weight", was.EffectiveWeight(), is.EffectiveWeight())
 	if was.Pin != is.Pin {
 		d.value("pin", nodeName(t.Change, was.Pin), nodeName(t.Change, is.Pin))
@@ -89,15 +91,22 @@ func (t *teller) instanceChanges(was, is *api.Instance) string {
 
 func (t *teller) placement(was, is *api.Instance) {
 	from, to, why := nodeName(t.Change, was.Node), nodeName(t.Change, is.Node), t.whyPlaced(is.Ref(), was.Node)
+	why = reasonInWords(why, to)
+	placed := "on " + to + ", because " + why
+	if strings.HasPrefix(why, unknownReason) {
+		placed = "on " + to + "; " + why
+	}
 	switch {
 	case from != "":
 		t.sayOf(decision, is, "moved", fmt.Sprintf("from %s to %s: %s", from, cmp.Or(to, "no server"), why)).From = from
 	case was.Observed == nil:
-		t.sayOf(routine, is, "placed", fmt.Sprintf("on %s: %s", to, why))
+		t.sayOf(routine, is, "placed", placed)
 	default:
-		t.sayOf(decision, is, "placed", fmt.Sprintf("on %s: %s", to, why))
+		t.sayOf(decision, is, "placed", placed)
 	}
 }
+
+const unknownReason = "the reason is unknown, because a server runs an older ten"
 
 func (t *teller) whyPlaced(ref api.Ref, from string) string {
 	switch c := t.Command; {
@@ -116,14 +125,13 @@ func (t *teller) whyPlaced(ref api.Ref, from string) string {
 	if why := t.whys[ref]; why != "" {
 		return why
 	}
-	unknown := "the reason is unknown, because a server runs an older ten"
 	switch n, ok := t.Before.Node(from); {
 	case ok && !n.Reachable():
-		return fmt.Sprintf("%s; %s was %s then", unknown, n.Name, n.Status)
+		return fmt.Sprintf("%s; %s was %s then", unknownReason, n.Name, n.Status)
 	case ok && n.Eligibility == api.EligibilityDraining:
-		return fmt.Sprintf("%s; %s was draining then", unknown, n.Name)
+		return fmt.Sprintf("%s; %s was draining then", unknownReason, n.Name)
 	}
-	return unknown
+	return unknownReason
 }
 
 // lifeOf tells of an object that was created, changed or removed. Was or is may be nil.
@@ -140,7 +148,9 @@ func lifeOf[T any](t *teller, name string, r api.Record, was, is *T, describe fu
 		if compare(&d); len(d) == 0 {
 			return
 		}
-		r.Kind, r.Text = "changed", name+": "+d.String()
+		if r.Kind, r.Text = "changed", d.String(); name != "service "+r.Service && name != "route "+r.Route { // else it is the record's subject
+			r.Text = name + ": " + r.Text
+		}
 	}
 	t.say(decision, name, r)
 }
@@ -150,7 +160,8 @@ func (t *teller) service(name string) {
 	is, _ := t.After.Service(name)
 	lifeOf(t, "service "+name, api.Record{Service: name}, was, is, func(*api.Service) string { return "" }, func(d *differences) {
 		d.variables("variable", was.Env, is.Env)
-		d.fields(was, is, "env", "rollout", "built", "program_revision", "source_node")
+		d.path("metrics", was.Metrics, is.Metrics)
+		d.fields(was, is, "env", "metrics", "rollout", "built", "program_revision", "source_node")
 	})
 	for n, e := range t.Timeline(name) {
 		t.say(decision, name+" "+strconv.Itoa(n), api.Record{Kind: "rollout", Service: name, Text: e.String()})
@@ -208,36 +219,36 @@ func (t *teller) node(id string) {
 	is, exists := t.After.Node(id)
 	name := nodeName(t.Change, id)
 	say := func(kind, text string) {
-		t.say(decision, id, api.Record{Kind: kind, Node: name, Text: name + " " + text})
+		t.say(decision, id, api.Record{Kind: kind, Node: name, Text: text})
 	}
 	switch {
 	case !exists:
-		say("removed", "was taken out of the cluster")
+		say("removed", "it was taken out of the cluster")
 		return
 	case !existed:
-		say("joined", "has joined the cluster, with ten "+is.Version)
+		say("joined", "it has joined the cluster, with ten "+is.Version)
 		return
 	case was.Status == is.Status:
 	case is.Status == api.NodeDown:
-		say("down", "is down: "+cmp.Or(is.StatusReason, "it does not answer"))
+		say("down", cmp.Or(is.StatusReason, "it does not answer"))
 	case is.Status == api.NodeLeft:
-		say("left", "was stopped, and is expected back")
+		say("left", "it was stopped, and is expected back")
 	case !was.Reachable():
-		say("back", "is up again")
+		say("back", "it is up again")
 	}
 	if was.Eligibility != is.Eligibility {
-		say(string(is.Eligibility), fmt.Sprintf("is %s, and was %s", is.Eligibility, was.Eligibility))
+		say(string(is.Eligibility), eligibilityInWords(was.Eligibility, is.Eligibility))
 	}
 	if was.Behind == "" && is.Behind != "" {
-		say("behind", "does not follow the cluster: "+is.Behind)
+		say("behind", "it does not follow the cluster: "+is.Behind)
 	} else if was.Behind != "" && is.Behind == "" {
-		say("back", "follows the cluster again")
+		say("back", "it follows the cluster again")
 	}
 	var d differences
 	d.value("name", was.Name, is.Name)
 	d.value("version", was.Version, is.Version)
 	d.fields(was, is, "name", "version", "eligibility", "status", "status_reason", "status_since", "deadline", "behind", "secret_ids")
 	if len(d) > 0 {
-		say("changed", "has changed: "+d.String())
+		say("changed", d.String())
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os/user"
 	"slices"
 	"strconv"
 	"sync"
@@ -27,6 +28,7 @@ const (
 
 // openHistory comes first, so that it sees the replay of the log and the end of the last program.
 func (n *Node) openHistory(_ context.Context, opts Config) error {
+	n.began = opts.Start
 	n.history = history.Open(history.Config{ //nolint:contextcheck // Close ends it
 		Dir: n.path("history"), MaxAge: n.cfg.HistoryMaxAge.Std(), MaxSize: n.cfg.HistoryMaxSize, Logger: n.log, Now: opts.Now,
 	})
@@ -50,7 +52,7 @@ func (n *Node) record(r api.Record) {
 // nameOf returns what the history calls the sender of a request.
 func (n *Node) nameOf(p auth.Principal) string {
 	if p.TokenID == "" {
-		return p.Actor() + " on " + n.nodeName(n.consensus.ID())
+		return localName(p) + " on " + n.nodeName(n.consensus.ID())
 	}
 	name := "token " + p.TokenID
 	if t, ok := n.consensus.View().Token(p.TokenID); ok && t.Description != "" {
@@ -62,13 +64,49 @@ func (n *Node) nameOf(p auth.Principal) string {
 	return name
 }
 
+// localName names the user at the admin socket, which only root and the server's own user can open.
+func localName(p auth.Principal) string {
+	if !p.Local {
+		return p.Actor()
+	}
+	uid := fmt.Sprint(p.UID)
+	if uid == "0" {
+		return "user root"
+	}
+	if own, err := user.Current(); err == nil && own.Uid == uid { // it reads the name once
+		return "user " + own.Username
+	}
+	return "user " + uid
+}
+
+// Start says why a node is opened.
+type Start int
+
+// The reasons to open a node.
+const (
+	StartFresh   Start = iota
+	StartReload        // this process replaces another one
+	StartResumed       // the process that was to replace this one has failed
+)
+
+func (s Start) record(at time.Time) api.Record {
+	switch s {
+	case StartReload:
+		return api.Record{At: at, Kind: "reloaded", Text: "ten has read its configuration again, for a reload or an upgrade"}
+	case StartResumed:
+		return api.Record{At: at, Kind: "resumed", Text: "ten goes on as before, because a reload or an upgrade has failed"}
+	default:
+		return api.Record{At: at, Kind: "started", Text: "ten has started on this server"}
+	}
+}
+
 func actorName(ctx context.Context) string { return consensus.ActorOf(ctx).Name }
 
 // recordLeaders records this node's start, and then who leads. Every node records an election that it
 // has seen, so the record outlives that leader.
 func (n *Node) recordLeaders(ctx context.Context) {
 	self := n.consensus.ID()
-	n.record(api.Record{At: n.now(), Kind: "started", Text: "ten has started on " + n.nodeName(self)})
+	n.record(n.began.record(n.now()))
 	var known uint64 // the last term with a leader
 	var leaderless <-chan time.Time
 	for lost := false; ; {
@@ -79,7 +117,7 @@ func (n *Node) recordLeaders(ctx context.Context) {
 			leaderless = time.After(leaderlessAfter)
 		case ok:
 			if name := n.nodeName(id); term != known && (known != 0 || id == self) {
-				r := api.Record{At: n.now(), Kind: "leader", Node: name, Text: fmt.Sprintf("%s leads the cluster, in term %d", name, term)}
+				r := api.Record{At: n.now(), Kind: "leader", Node: name, Text: "it leads the cluster now"}
 				n.history.Add(history.Entry{Record: r, Key: "leader " + id + " " + strconv.FormatUint(term, 10)})
 			}
 			known, leaderless = term, nil
@@ -88,7 +126,7 @@ func (n *Node) recordLeaders(ctx context.Context) {
 		select {
 		case <-changed:
 		case <-leaderless:
-			text := fmt.Sprintf("%s has known no leader for %s: it can change nothing", n.nodeName(self), leaderlessAfter)
+			text := fmt.Sprintf("it has known no leader for %s, so it can change nothing", leaderlessAfter)
 			n.record(api.Record{At: n.now(), Kind: "leaderless", Text: text})
 		case <-ctx.Done():
 			return

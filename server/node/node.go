@@ -75,6 +75,8 @@ type Config struct {
 	Uncounted func(api.Ref) bool
 	// Bound limits the listeners' connections. The node exports its metrics.
 	Bound *front.Bound
+	// Start is for the history.
+	Start Start
 }
 
 // Node holds everything that needs the data directory. Only one process at a time has it open.
@@ -85,6 +87,7 @@ type Node struct {
 	able machine.Abilities
 
 	httpPort string // an upgrade keeps it, whatever cfg says
+	began    Start
 
 	registry  *prometheus.Registry
 	peers     *peers.Peers

@@ -74,9 +74,10 @@ func TestHistoryOfALife(t *testing.T) {
 	n.Want("one.app.localhost", "/", "")
 	q := api.RecordQuery{Service: "app", ID: "one"}
 	life := []string{
-		"created: desired running, weight 100; by tenement.toml of n1", "placed: on n1: new: the only node", "started: it is meant to run",
+		"created: it is set to run, with weight 100; by tenement.toml of n1", "placed: on n1, because it is new, and n1 is the only server",
+		"started: it was not running, and is set to run",
 		"changed: weight from 100 to 30; by " + bot, "crashed: ended with exit code 3", "failed: ended with exit code 3; gave up",
-		"started: a restart was asked for; by " + bot, "changed: desired from running to asleep", "asleep: it was put to sleep", "woken: a request came",
+		"started: a restart was asked for; by " + bot, "changed: it is set to sleep and was set to run", "asleep: it was put to sleep", "woken: a request came",
 	}
 	before, _ := awaitRecords(t, admin, q, life...)
 
@@ -116,19 +117,19 @@ func TestHistoryOutlivesAServer(t *testing.T) {
 	surely(nodes[2].Client.PutInstance(ctx, in, nil))
 	nodes[2].Stop()
 	surely(admin.SetEligibility(ctx, "n3", api.EligibilityDraining, nil))
-	want := []string{"created", "changed: weight from 100 to 7, pin from n3 to none; by local uid", "moved: from n3 to n"}
+	want := []string{"created", "changed: weight from 100 to 7, pin from n3 to none; by user ", "moved: from n3 to n"}
 	lines, silent := awaitRecords(t, admin, q, want...)
-	if text := strings.Join(lines, "\n"); strings.Count(text, "weight from") != 1 || !strings.Contains(text, ": n3 has left: ") || !slices.Equal(silent, []string{"n3"}) {
+	if text := strings.Join(lines, "\n"); strings.Count(text, "weight from") != 1 || !strings.Contains(text, ": n3 has left, and ") || !slices.Equal(silent, []string{"n3"}) {
 		t.Errorf("silent %v, and\n%s", silent, text)
 	}
-	awaitRecords(t, admin, api.RecordQuery{Node: "n3"}, "joined", "left", "draining: n3 is draining, and was eligible"+ann, "moved")
+	awaitRecords(t, admin, api.RecordQuery{Node: "n3"}, "joined", "left", "draining: its instances are to move to other servers"+ann, "moved")
 
 	surely(admin.PutService(ctx, &api.Service{Name: "app", Command: "true", Isolation: api.IsolationProcess, StoragePersist: new(false), MaxInstances: 5}, nil))
 	if err := admin.DeleteService(ctx, "app", nil); err != nil {
 		t.Fatal(err)
 	}
 	nodes[0].Stop()
-	_, silent = awaitRecords(t, admin, api.RecordQuery{Service: "app"}, append(want, "changed: service app: max_instances from 1000 to 5"+ann, "removed: its service was removed"+ann)...)
+	_, silent = awaitRecords(t, admin, api.RecordQuery{Service: "app"}, append(want, "changed: max_instances from 1000 to 5"+ann, "removed: its service was removed"+ann)...)
 	if !slices.Equal(silent, []string{"n1", "n3"}) {
 		t.Errorf("silent: %v", silent)
 	}
