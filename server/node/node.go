@@ -76,6 +76,8 @@ type Config struct {
 	Uncounted func(api.Ref) bool
 	// Bound limits the listeners' connections. The node exports its metrics.
 	Bound *front.Bound
+	// Start is for the history.
+	Start Start
 }
 
 // Node holds everything that needs the data directory. Only one process at a time has it open.
@@ -86,6 +88,7 @@ type Node struct {
 	able machine.Abilities
 
 	httpPort string // an upgrade keeps it, whatever cfg says
+	began    Start
 
 	registry  *prometheus.Registry
 	peers     *peers.Peers
