@@ -30,6 +30,7 @@ type View interface {
 	History(service string) (*api.History, bool)
 	Replicas() iter.Seq[*api.Replica]
 	Instance(ref api.Ref) (*api.Instance, bool)
+	OrRestore(ref api.Ref, at time.Time) string
 }
 
 // Facts are all that the conditions depend on.
@@ -37,9 +38,11 @@ type Facts struct {
 	View    View
 	Cluster api.ClusterStatus
 	Figures
-	// Before is what held at the last look. Those alerts keep their beginning, end at a lower
-	// threshold, and stay while their server is silent.
+	// Before is what held at the last look. Those alerts end at a lower threshold, and stay while their
+	// server is silent. They keep their beginning, unless the state knows it.
 	Before []api.Alert
+	// Earlier are the members at the last look. Instances may leave a lost server before the next one.
+	Earlier []api.Member
 	// Started is when this server started.
 	Started, Now time.Time
 }
@@ -48,28 +51,29 @@ type Facts struct {
 type Figures struct {
 	Usage        api.Usage
 	Certificates api.TLSStatus
-	// Replicas and Backups are their problems, as in the cluster's health.
-	Replicas, Backups []api.Health
+	// Health is all that the cluster's health calls unwell.
+	Health []api.Health
 }
 
 // key identifies an alert. An instance that moves keeps its alert.
 type key struct {
-	kind                    api.AlertKind
-	service, id, node, host string
+	kind                             api.AlertKind
+	service, id, node, host, problem string
 }
 
 func keyOf(a api.Alert) key {
 	if a.Service != "" {
 		a.Node = ""
 	}
-	return key{a.Kind, a.Service, a.ID, a.Node, a.Host}
+	return key{a.Kind, a.Service, a.ID, a.Node, a.Host, a.Problem}
 }
 
 func byUrgency(a, b api.Alert) int {
 	if a.Kind != b.Kind {
 		return cmp.Compare(slices.Index(api.AlertKinds(), a.Kind), slices.Index(api.AlertKinds(), b.Kind))
 	}
-	return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.ID, b.ID), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Host, b.Host))
+	return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.ID, b.ID), cmp.Compare(a.Node, b.Node), cmp.Compare(a.Host, b.Host),
+		cmp.Compare(a.Problem, b.Problem))
 }
 
 // judge is the state of one call of Conditions.
@@ -79,13 +83,14 @@ type judge struct {
 	names         map[string]string // of the servers, by id
 	down          map[string]bool   // by id
 	silent        map[string]bool   // by id: down, or without figures
+	ending        map[string]bool   // the hosts whose certificates have an alert
 }
 
 // Conditions returns the alerts that hold, the most urgent first. It is pure.
 func Conditions(f Facts) []api.Alert {
 	j := &judge{
 		Facts: f, before: map[key]api.Alert{}, found: map[key]api.Alert{},
-		names: map[string]string{}, down: map[string]bool{}, silent: map[string]bool{},
+		names: map[string]string{}, down: map[string]bool{}, silent: map[string]bool{}, ending: map[string]bool{},
 	}
 	for _, a := range f.Before {
 		j.before[keyOf(a)] = a
@@ -105,7 +110,9 @@ func Conditions(f Facts) []api.Alert {
 	j.space()
 	j.errorRates()
 	j.certificates()
-	j.copies()
+	j.failovers()
+	j.health()
+	j.overdue()
 	for k, a := range j.before {
 		if _, ok := j.found[k]; !ok && j.unheard(a) {
 			j.found[k] = a
@@ -125,7 +132,9 @@ func (j *judge) add(a api.Alert, format string, args ...any) {
 	if _, ok := j.found[k]; ok {
 		return
 	}
-	if was, ok := j.before[k]; ok {
+	// The state has the beginning of these. The last look may have seen an earlier outage.
+	dated := !a.Since.IsZero() && (a.Kind == api.AlertServerDown || a.Kind == api.AlertQuorumAtRisk)
+	if was, ok := j.before[k]; ok && !dated {
 		a.Since = was.Since
 	}
 	if a.Since.IsZero() || a.Since.After(j.Now) {
@@ -156,7 +165,7 @@ func (j *judge) unheard(a api.Alert) bool {
 	switch a.Kind {
 	case api.AlertQuorumAtRisk:
 		return j.Cluster.Leader == ""
-	case api.AlertDiskFull, api.AlertCertificateEnding:
+	case api.AlertDiskFull, api.AlertCertificateEnding, api.AlertUnwell:
 		return slices.ContainsFunc(j.Cluster.Members, func(m api.Member) bool { return m.Name == a.Node && j.silent[m.ID] })
 	case api.AlertInstanceFailed:
 		in, ok := j.View.Instance(api.Ref{Service: a.Service, ID: a.ID})
@@ -165,10 +174,22 @@ func (j *judge) unheard(a api.Alert) bool {
 		in, ok := j.View.Instance(api.Ref{Service: a.Service, ID: a.ID})
 		return ok && j.silent[in.Node]
 	case api.AlertErrorRate, api.AlertReplicaOld:
-		for in := range j.View.Instances(a.Service) {
-			if j.silent[in.Node] {
+		return j.partlySilent(a.Service)
+	case api.AlertDataLost:
+		for r := range j.View.Replicas() {
+			if a.Problem == strayWrites && r.Service == a.Service && r.Failover != nil && j.silent[r.Failover.Node] {
 				return true
 			}
+		}
+		return a.Problem == missingData && j.partlySilent(a.Service)
+	}
+	return false
+}
+
+func (j *judge) partlySilent(service string) bool {
+	for in := range j.View.Instances(service) {
+		if j.silent[in.Node] {
+			return true
 		}
 	}
 	return false
@@ -200,36 +221,79 @@ func (j *judge) servers() {
 	if cut {
 		j.add(lost, "%s", lost.Summary)
 	}
-	var last time.Time
 	for i := range j.Cluster.Members {
-		m := &j.Cluster.Members[i]
-		a := api.Alert{Kind: api.AlertServerDown, Node: m.Name}
-		switch {
+		switch m := &j.Cluster.Members[i]; {
 		case !m.Reachable():
-			if a.Since = m.StatusSince; a.Since.After(last) {
-				last = a.Since
-			}
-			j.add(a, "server %s is down%s; instances on it: %d", m.Name, because(m.StatusReason), m.Instances)
+			j.serverDown(m, m.StatusSince, "is down"+because(m.StatusReason))
 		case cut && gone(m): // only a leader could write it into the state
-			a.Since, j.down[m.ID], j.silent[m.ID] = m.GossipSince, true, true
-			j.add(a, "server %s does not answer; instances on it: %d", m.Name, m.Instances)
+			j.down[m.ID], j.silent[m.ID] = true, true
+			j.serverDown(m, m.GossipSince, "does not answer")
 		}
 	}
 	for _, p := range j.Cluster.Problems(j.Now) {
 		if p.About == "cluster" && p.State == "at risk" {
-			j.add(api.Alert{Kind: api.AlertQuorumAtRisk, Since: last}, "%s", p.Reason)
+			j.add(api.Alert{Kind: api.AlertQuorumAtRisk, Since: j.atRiskSince()}, "%s", p.Reason)
 		}
 	}
 }
 
+// serverDown counts the instances that the server had: most have moved by the time of a message.
+func (j *judge) serverDown(m *api.Member, since time.Time, how string) {
+	a := api.Alert{Kind: api.AlertServerDown, Node: m.Name, Since: since, Instances: m.Instances}
+	if was := j.before[keyOf(a)]; !was.Since.Before(since) || j.wasDown(m.ID) {
+		a.Instances = max(a.Instances, was.Instances)
+	}
+	for i := range j.Earlier {
+		if e := &j.Earlier[i]; e.ID == m.ID {
+			a.Instances = max(a.Instances, e.Instances)
+		}
+	}
+	switch {
+	case a.Instances > m.Instances:
+		how += fmt.Sprintf("; instances on it: %d at first, %d now", a.Instances, m.Instances)
+	case m.Instances > 0:
+		how += fmt.Sprintf("; instances on it: %d", m.Instances)
+	}
+	j.add(a, "server %s %s", m.Name, how)
+}
+
+func (j *judge) wasDown(id string) bool {
+	return slices.ContainsFunc(j.Earlier, func(m api.Member) bool { return m.ID == id && !m.Reachable() })
+}
+
+// atRiskSince returns when a voter last went or came. The state does not say since when one is behind.
+func (j *judge) atRiskSince() time.Time {
+	var times []time.Time
+	for i := range j.Cluster.Members {
+		m := &j.Cluster.Members[i]
+		if !m.Role.Votes() {
+			continue
+		}
+		if times = append(times, m.StatusSince); m.Reachable() && m.Behind != "" {
+			times = append(times, cmp.Or(j.before[key{kind: api.AlertQuorumAtRisk}].Since, j.Now))
+		}
+	}
+	return slices.MaxFunc(times, time.Time.Compare)
+}
+
+// unreported reports whether the last report of an instance is of an earlier placement.
+func unreported(in *api.Instance) bool {
+	return in.Previous == nil && in.Observed != nil && in.Observed.Generation != in.Generation
+}
+
 func (j *judge) instance(s *api.Service, in *api.Instance) {
 	o := in.Observed
-	if o == nil || o.State == api.StateAsleep || in.Desired == api.DesiredStopped || j.down[in.Node] {
+	if o == nil || o.State == api.StateAsleep || in.Desired == api.DesiredStopped || in.Node == "" || j.down[in.Node] {
 		return
 	}
 	a := api.Alert{Kind: api.AlertInstanceFailed, Service: in.Service, ID: in.ID, Node: j.names[in.Node], Since: o.Since}
 	was, held := j.before[keyOf(a)]
-	switch o.State {
+	_, reason, _ := strings.Cut(was.Summary, ": ")
+	state := o.State
+	if unreported(in) {
+		state = api.StatePending
+	}
+	switch state { // was keeps the server on which it has failed
 	case api.StateFailed:
 		j.add(a, "%s has failed%s", in.Ref(), because(o.Reason))
 	case api.StateBackoff:
@@ -237,13 +301,13 @@ func (j *judge) instance(s *api.Service, in *api.Instance) {
 	case api.StateUnhealthy:
 		j.add(a, "%s is unhealthy%s", in.Ref(), because(o.Reason))
 	case api.StateRunning, api.StateDegraded:
-		mended := o.Healthy && s.UpdatedAt.After(was.Since) && o.Since.After(s.UpdatedAt)
+		mended := o.Healthy && (was.Node != a.Node || s.UpdatedAt.After(was.Since) && o.Since.After(s.UpdatedAt))
 		if held && !mended && j.Now.Sub(o.Since) < min(settleTime, s.RestartWindow.Std()) {
-			j.add(a, "%s", was.Summary)
+			j.add(was, "%s has only just started again after a failure%s", in.Ref(), because(reason))
 		}
 	case api.StatePending, api.StateStarting, api.StateStopping:
 		if held {
-			j.add(a, "%s", was.Summary)
+			j.add(was, "%s is %s after a failure%s", in.Ref(), state, because(reason))
 		}
 	}
 }

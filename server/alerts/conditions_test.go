@@ -28,6 +28,8 @@ func (w *world) Instances(string) iter.Seq[*api.Instance] { return slices.Values
 func (w *world) History(string) (*api.History, bool)      { return &w.history, true }
 func (w *world) Replicas() iter.Seq[*api.Replica]         { return slices.Values(w.replicas) }
 
+func (w *world) OrRestore(api.Ref, time.Time) string { return "; restore it" }
+
 func (w *world) Instance(ref api.Ref) (*api.Instance, bool) {
 	if i := slices.IndexFunc(w.instances, func(in *api.Instance) bool { return in.Ref() == ref }); i >= 0 {
 		return w.instances[i], true
@@ -58,7 +60,7 @@ func (w *world) look() string {
 	w.Before = Conditions(w.Facts)
 	var out []string
 	for _, a := range w.Before {
-		out = append(out, strings.Join(strings.Fields(fmt.Sprint(string(a.Kind), " ", a.Service, " ", a.ID, " ", a.Node, " ", a.Host)), " "))
+		out = append(out, strings.Join(strings.Fields(fmt.Sprint(string(a.Kind), " ", a.Service, " ", a.ID, " ", a.Node, " ", a.Host, " ", a.Problem)), " "))
 	}
 	return strings.Join(out, ", ")
 }
@@ -122,8 +124,16 @@ func TestConditions(t *testing.T) {
 		{"not renewed", func(w *world) { w.certificate(api.CertificateACME, 5*day, -25*day) }, "certificate_ending a.test"},
 		{"ended", func(w *world) { w.Certificates.Queue = []api.TLSOrder{{Names: []string{"a.test"}, EndedAt: w.Now}} }, "certificate_ending a.test"},
 		{"overdue", func(w *world) { w.replicas = []*api.Replica{{Service: "app", ID: "a", Overdue: true}} }, "replica_old app"},
-		{"few replicas", func(w *world) { w.Facts.Replicas = []api.Health{{About: "service app", State: "few replicas"}} }, "replica_old app"},
-		{"late backup", func(w *world) { w.Backups = []api.Health{{State: "late"}} }, "backup_old"},
+		{"few replicas", func(w *world) { w.Health = []api.Health{{About: "service app", State: "few replicas"}} }, "replica_old app"},
+		{"late backup", func(w *world) { w.Health = []api.Health{{About: "backup", State: "late"}} }, "backup_old"},
+		{"a failover", func(w *world) { w.failover("a", time.Minute, time.Second) }, "data_lost app failover from n3"},
+		{"a failover long ago", func(w *world) { w.failover("a", time.Hour, time.Second) }, ""},
+		{"a job", func(w *world) { w.Health = []api.Health{{About: "job app/mail", State: "failed"}} }, "job_failed app job mail"},
+		{"failed and unplaced", func(w *world) {
+			w.state(api.StateFailed)
+			w.instances[0].Node, w.Health = "", []api.Health{{Service: "app", ID: "a", Trouble: api.TroubleWaiting}}
+		}, "instance_waiting app"},
+		{"a future problem", func(w *world) { w.Health = []api.Health{{About: "moon", State: "dark"}} }, "unwell moon dark"},
 	} {
 		w := newWorld()
 		c.change(w)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,7 +30,7 @@ const (
 type duty interface {
 	load(v *state.View, r receiver) ledger
 	save(ctx context.Context, r receiver, l *ledger) error
-	holding(ctx context.Context, l *ledger) []api.Alert
+	holding(ctx context.Context, l *ledger, figuresFor time.Duration) []api.Alert
 	// others returns the alerts that an Alertmanager must not forget, although this duty has not told them.
 	others(v *state.View, r receiver) []entry
 }
@@ -98,6 +99,9 @@ type courier struct {
 	failedAt time.Time
 	unsaved  bool
 	savedAt  time.Time // of the last attempt, if that has failed
+	// moved says that alerts have come or gone since notedAt. That is stored saveAgain apart.
+	moved   bool
+	notedAt time.Time
 }
 
 func (c *courier) run(ctx context.Context, name string) {
@@ -117,19 +121,26 @@ func (c *courier) round(ctx context.Context, v *state.View, r receiver) {
 	if c.revision != r.Revision { // somebody may have mended it
 		c.revision, c.pause = r.Revision, 0
 	}
-	holding, now := c.duty.holding(ctx, l), c.cfg.Now()
-	l.observe(r, holding, func(a api.Alert) time.Duration { return calm(v, a) }, now)
+	m, due := c.look(ctx, r, figuresForReceivers)
+	if due { // the figures may be too old for a claim
+		m, due = c.look(ctx, r, figuresForMessages)
+	}
 	if l.idle() && l.Status.Problem != "" { // nothing is left to deliver
 		l.Status, c.unsaved = api.ReceiverStatus{DeliveredAt: l.Status.DeliveredAt}, true
 	}
-	if m, due := l.next(r, now); due && !younger(c.failedAt, now, c.pause) && ctx.Err() == nil {
+	if due && ctx.Err() == nil {
 		if r.Type == api.ReceiverAlertmanager {
 			m.Still = append(m.Still, c.duty.others(v, r)...)
 		}
 		c.deliver(ctx, r, m)
 	}
+	now := c.cfg.Now()
+	c.unsaved = c.unsaved || c.moved && !younger(c.notedAt, now, saveAgain) && ctx.Err() == nil
 	if !c.unsaved || younger(c.savedAt, now, saveAgain) {
 		return
+	}
+	if c.moved {
+		c.moved, c.notedAt = false, now
 	}
 	// A server that stops still notes what it has just told.
 	err := within.Limit(ctx, saveWait, func(ctx context.Context) error { return c.duty.save(ctx, r, l) })
@@ -137,6 +148,17 @@ func (c *courier) round(ctx context.Context, v *state.View, r receiver) {
 		c.savedAt = now
 		c.cfg.Logger.Warn("what a receiver was told is not stored yet: another server may tell it again", "receiver", r.Name, "error", err)
 	}
+}
+
+// look brings the ledger up to date, and returns the message that may be sent now.
+func (c *courier) look(ctx context.Context, r receiver, figuresFor time.Duration) (m message, due bool) {
+	holding := c.duty.holding(ctx, &c.ledger, figuresFor)
+	v, now := c.cfg.State.View(), c.cfg.Now()
+	if c.ledger.observe(r, holding, func(a api.Alert) ending { return endOf(v, a) }, now) {
+		c.moved = true
+	}
+	m, due = c.ledger.next(r, now)
+	return m, due && !younger(c.failedAt, now, c.pause)
 }
 
 func (c *courier) deliver(ctx context.Context, r receiver, m message) {
@@ -159,17 +181,34 @@ func (c *courier) deliver(ctx context.Context, r receiver, m message) {
 	}
 }
 
-// calm returns how long an alert must be gone at least. A program that crashes again within its
-// service's restart_window is still in the same loop.
-func calm(v *state.View, a api.Alert) time.Duration {
-	if a.Kind != api.AlertInstanceFailed {
-		return 0
+// endView is what endOf reads of the state.
+type endView interface {
+	Nodes() iter.Seq[*api.Node]
+	Service(name string) (*api.Service, bool)
+	Instance(ref api.Ref) (*api.Instance, bool)
+}
+
+// endOf reads the end of an alert that does not hold. Nobody may have looked at that moment.
+func endOf(v endView, a api.Alert) (end ending) {
+	switch a.Kind {
+	case api.AlertServerDown, api.AlertQuorumAtRisk:
+		for n := range v.Nodes() {
+			if n.Reachable() && (a.Node == "" || a.Node == n.Name) && n.StatusSince.After(end.at) {
+				end.at = n.StatusSince
+			}
+		}
+	case api.AlertInstanceFailed:
+		in, exists := v.Instance(api.Ref{Service: a.Service, ID: a.ID})
+		s, ok := v.Service(a.Service)
+		if !ok || !exists || in.Desired == api.DesiredStopped {
+			break
+		}
+		end.calm = s.RestartWindow.Std() // a program that crashes again within it is still in the same loop
+		if o := in.Observed; o != nil && slices.Contains([]api.State{api.StateRunning, api.StateDegraded, api.StateAsleep}, o.State) {
+			end.at = o.Since
+		}
 	}
-	in, exists := v.Instance(api.Ref{Service: a.Service, ID: a.ID})
-	if s, ok := v.Service(a.Service); ok && exists && in.Desired != api.DesiredStopped {
-		return s.RestartWindow.Std()
-	}
-	return 0
+	return end
 }
 
 // leading is the leader's duty: all alerts, with ledgers in the state.
@@ -179,11 +218,6 @@ type leading struct{ *Keeper }
 func (k *Keeper) ledgerIn(v *state.View, r receiver) (l ledger) {
 	if err := k.cfg.Sealed.Load(v, ledgerPrefix+r.Name, &l); err != nil || l.Audience != r.Audience {
 		return ledger{Audience: r.Audience}
-	}
-	for i := range l.Entries {
-		if e := &l.Entries[i]; !e.Ended {
-			e.Gone = time.Time{} // it may have come back since the ledger was stored
-		}
 	}
 	return l
 }
@@ -198,8 +232,8 @@ func (d leading) save(ctx context.Context, r receiver, l *ledger) error {
 	return d.cfg.Sealed.Store(d.asNode(ctx), v, ledgerPrefix+r.Name, l)
 }
 
-func (d leading) holding(ctx context.Context, _ *ledger) []api.Alert {
-	all := d.Keeper.holding(ctx, figuresForReceivers)
+func (d leading) holding(ctx context.Context, _ *ledger, figuresFor time.Duration) []api.Alert {
+	all := d.Keeper.holding(ctx, figuresFor)
 	if len(all) > 0 && all[0].Kind == api.AlertQuorumLost { // of a look before the election
 		return all[1:]
 	}
@@ -238,7 +272,7 @@ func (d surviving) save(_ context.Context, r receiver, l *ledger) error {
 	return durable.WriteFile(d.file(r), text, 0o600)
 }
 
-func (d surviving) holding(_ context.Context, l *ledger) []api.Alert {
+func (d surviving) holding(_ context.Context, l *ledger, _ time.Duration) []api.Alert {
 	if _, stale := d.cfg.State.Stale(); !stale {
 		return nil
 	}

@@ -2,7 +2,6 @@ package alerts
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -99,10 +98,12 @@ func (j *judge) certificates() {
 		case !near(c.NotAfter) || len(c.Names) == 0:
 		case c.Source == api.CertificateFile:
 			self := j.names[j.Cluster.Node]
+			j.ending[c.Names[0]] = true
 			j.add(api.Alert{Kind: api.AlertCertificateEnding, Node: self}, "the certificate for %s on %s is valid until %s: replace its file", c.Names[0], self, date(c.NotAfter))
 		case c.Source == api.CertificateACME:
 			ordered[c.NotAfter.Unix()] = true
 			if c.Problem != "" || j.Now.Sub(c.RenewAt) > renewalTime { // a short-lived one that is renewed in time is fine
+				j.ending[c.Names[0]] = true
 				j.add(api.Alert{Kind: api.AlertCertificateEnding, Host: c.Names[0]},
 					"the certificate for %s is valid until %s and was not renewed%s", c.Names[0], date(c.NotAfter), because(c.Problem))
 			}
@@ -110,39 +111,13 @@ func (j *judge) certificates() {
 	}
 	for _, o := range j.Certificates.Queue {
 		if !o.EndedAt.IsZero() && len(o.Names) > 0 {
-			ordered[o.EndedAt.Unix()] = true
+			ordered[o.EndedAt.Unix()], j.ending[o.Names[0]] = true, true
 			j.add(api.Alert{Kind: api.AlertCertificateEnding, Host: o.Names[0]}, "the certificate for %s ended at %s%s", o.Names[0], date(o.EndedAt), because(o.Problem))
 		}
 	}
 	for _, n := range j.Usage.Nodes {
 		if near(n.CertificateEnds) && !ordered[n.CertificateEnds.Unix()] {
 			j.add(api.Alert{Kind: api.AlertCertificateEnding, Node: n.Name}, "a certificate on %s is valid until %s: 'ten certs' there names it", n.Name, date(n.CertificateEnds))
-		}
-	}
-}
-
-func (j *judge) copies() {
-	for _, p := range j.Replicas {
-		service, ok := strings.CutPrefix(p.About, "service ")
-		if ok && slices.Contains([]api.State{"old replica", "few replicas", "bad replica"}, p.State) {
-			j.add(api.Alert{Kind: api.AlertReplicaOld, Service: service}, "%s", p.Reason)
-		}
-	}
-	for r := range j.View.Replicas() {
-		if !r.Overdue {
-			continue
-		}
-		if in, ok := j.View.Instance(r.Ref()); ok && !j.down[in.Node] {
-			j.add(api.Alert{Kind: api.AlertReplicaOld, Service: r.Service}, "the replica of %s is overdue", r.Ref())
-		}
-	}
-	for _, p := range j.Backups {
-		a := api.Alert{Kind: api.AlertBackupOld, Since: p.Since}
-		switch p.State {
-		case api.StateFailed:
-			j.add(a, "the last backup has failed: %s", p.Reason)
-		case "late", "damaged":
-			j.add(a, "%s", p.Reason)
 		}
 	}
 }

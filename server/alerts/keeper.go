@@ -33,9 +33,8 @@ type Config struct {
 	// Usage asks all servers for their figures. Nil means that there are none.
 	Usage        func(ctx context.Context, id string) api.Usage
 	Certificates func() api.TLSStatus
-	// Replicas and Backups return their problems.
-	Replicas func(ctx context.Context, wait time.Duration) []api.Health
-	Backups  func() []api.Health
+	// Health returns all that the cluster's health calls unwell.
+	Health func(ctx context.Context) []api.Health
 	// Declared reads the receivers of this server's file. Nil means that the server has no file.
 	Declared func() ([]api.Receiver, error)
 
@@ -59,6 +58,7 @@ type Keeper struct {
 // look is the last evaluation.
 type look struct {
 	alerts    []api.Alert
+	members   []api.Member
 	at        time.Time
 	index     uint64
 	figures   Figures
@@ -70,8 +70,9 @@ const (
 	// A look serves for lookFor while the state stays the same, and as the next one's memory for forgetAfter.
 	lookFor     = 5 * time.Second
 	forgetAfter = time.Minute
-	// Figures serve that long for somebody who looks, and for the receivers.
+	// Figures serve that long for somebody who looks, for the receivers, and for a message that is sent.
 	figuresForPeople, figuresForReceivers = 5 * time.Second, 30 * time.Second
+	figuresForMessages                    = time.Second
 	figuresWait                           = 2 * time.Second
 )
 
@@ -104,10 +105,11 @@ func (k *Keeper) holding(ctx context.Context, figuresFor time.Duration) []api.Al
 		return l.alerts
 	}
 	if !younger(l.at, now, forgetAfter) {
-		l.alerts = k.told(v)
+		l.alerts, l.members = k.noted(v), nil
 	}
-	found := Conditions(Facts{View: v, Cluster: k.cfg.Cluster(), Figures: l.figures, Before: l.alerts, Started: k.started, Now: now})
-	l.alerts, l.at, l.index = append([]api.Alert{}, found...), now, v.Index()
+	cluster := k.cfg.Cluster()
+	found := Conditions(Facts{View: v, Cluster: cluster, Figures: l.figures, Before: l.alerts, Earlier: l.members, Started: k.started, Now: now})
+	l.alerts, l.members, l.at, l.index = append([]api.Alert{}, found...), cluster.Members, now, v.Index()
 	return l.alerts
 }
 
@@ -118,7 +120,7 @@ func (k *Keeper) gather(ctx context.Context) (f Figures) {
 		if k.cfg.Usage != nil {
 			wg.Go(func() { f.Usage = k.cfg.Usage(ctx, "") })
 		}
-		f.Replicas, f.Certificates, f.Backups = k.cfg.Replicas(ctx, figuresWait), k.cfg.Certificates(), k.cfg.Backups()
+		f.Health, f.Certificates = k.cfg.Health(ctx), k.cfg.Certificates()
 		wg.Wait()
 		return nil
 	})
@@ -129,12 +131,12 @@ func (k *Keeper) gather(ctx context.Context) (f Figures) {
 	return f
 }
 
-// told returns the alerts that receivers believe to hold.
-func (k *Keeper) told(v *state.View) (all []api.Alert) {
+// noted returns the alerts that hold according to the stored ledgers.
+func (k *Keeper) noted(v *state.View) (all []api.Alert) {
 	receivers, _ := k.receiversIn(v)
 	for _, r := range receivers {
 		for _, e := range k.ledgerIn(v, r).Entries {
-			if e.Told && !e.Ended {
+			if e.Gone.IsZero() {
 				all = append(all, e.Alert)
 			}
 		}

@@ -59,8 +59,7 @@ func newRig(t *testing.T) *rig {
 			return api.Usage{Nodes: []api.NodeUsage{{Name: "n", Disk: api.Size(r.disk.Load()), DiskTotal: 100}}}
 		},
 		Certificates: func() api.TLSStatus { return api.TLSStatus{} },
-		Replicas:     func(context.Context, time.Duration) []api.Health { return nil },
-		Backups:      func() []api.Health { return nil },
+		Health:       func(context.Context) []api.Health { return nil },
 	}
 	return r
 }

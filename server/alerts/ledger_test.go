@@ -14,10 +14,11 @@ import (
 // postbox runs a ledger in false time, and collects its messages.
 type postbox struct {
 	ledger
-	r    receiver
-	now  time.Time
-	calm time.Duration
-	got  []message
+	r       receiver
+	now     time.Time
+	calm    time.Duration
+	endedAt time.Time
+	got     []message
 }
 
 func newPostbox(form api.ReceiverType) *postbox {
@@ -28,7 +29,7 @@ func newPostbox(form api.ReceiverType) *postbox {
 
 func (p *postbox) pass(d time.Duration, holding ...api.Alert) {
 	for end := p.now.Add(d); p.now.Before(end); p.now = p.now.Add(5 * time.Second) {
-		p.observe(p.r, holding, func(api.Alert) time.Duration { return p.calm }, p.now)
+		p.observe(p.r, holding, func(api.Alert) ending { return ending{p.endedAt, p.calm} }, p.now)
 		if m, due := p.next(p.r, p.now); due {
 			p.got = append(p.got, m)
 			p.delivered(p.r, p.now)

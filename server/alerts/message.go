@@ -28,6 +28,8 @@ const (
 type message struct {
 	// Missed have started and ended since the last message.
 	Started, Ended, Missed, Still []entry
+	// Quiet were told and are gone, but not yet for long enough.
+	Quiet []entry
 	// Untracked counts further alerts that hold.
 	Untracked int
 	Note      string
@@ -48,7 +50,7 @@ func (m *message) subject() string {
 		word, list = "REMINDER", m.Still
 	}
 	a := list[0]
-	about := cmp.Or(strings.TrimSuffix(a.Service+":"+a.ID, ":"), a.Node, a.Host)
+	about := cmp.Or(strings.TrimSuffix(a.Service+":"+a.ID, ":"), a.Node, a.Host) + " " + a.Problem
 	text := fmt.Sprintf("[%s] %s: %s %s", m.Domain, word, a.Kind, about)
 	if len(list) > 1 {
 		text += fmt.Sprintf(" and %d more", len(list)-1)
@@ -64,11 +66,7 @@ func (m *message) text() string {
 		}
 		b.WriteString(title + ":\n")
 		for _, e := range list[:min(len(list), maxLines)] {
-			when := "since " + e.Since.UTC().Format(timeLayout)
-			if e.Ended {
-				when = e.Since.UTC().Format(timeLayout) + " to " + e.Gone.UTC().Format(timeLayout)
-			}
-			fmt.Fprintf(&b, "- %s (%s)\n", e.Summary, when)
+			fmt.Fprintf(&b, "- %s (%s)\n", e.Summary, e.when())
 		}
 		if len(list) > maxLines {
 			fmt.Fprintf(&b, "- and %d more: %s\n", len(list)-maxLines, countKinds(list[maxLines:]))
@@ -79,6 +77,10 @@ func (m *message) text() string {
 	part("Resolved", m.Ended)
 	part("Started and ended while no message could be sent", m.Missed)
 	part("Not resolved yet", m.Still)
+	part("Over, and resolved unless they return soon", m.Quiet)
+	if slices.ContainsFunc(slices.Concat(m.Ended, m.Missed, m.Quiet), func(e entry) bool { return e.Kind == api.AlertDataLost }) {
+		b.WriteString("The end of data_lost does not mean that the data are back.\n")
+	}
 	if m.Untracked > 0 {
 		fmt.Fprintf(&b, "%d further alerts hold.\n", m.Untracked)
 	}
@@ -86,6 +88,17 @@ func (m *message) text() string {
 		b.WriteString(m.Note + "\n")
 	}
 	return b.String() + "'ten alerts' lists all that hold.\n"
+}
+
+func (e entry) when() string {
+	text := "since " + e.Since.UTC().Format(timeLayout)
+	if !e.Gone.IsZero() {
+		text = e.Since.UTC().Format(timeLayout) + " to " + e.Gone.UTC().Format(timeLayout)
+	}
+	if e.Broken {
+		return "on and off, " + text
+	}
+	return text
 }
 
 func countKinds(list []entry) string {
@@ -112,12 +125,14 @@ func (m *message) labels(a api.Alert) map[string]string {
 	k := keyOf(a)
 	severity := "warning"
 	switch a.Kind {
-	case api.AlertQuorumLost, api.AlertServerDown, api.AlertDiskFull, api.AlertErrorRate, api.AlertInstanceFailed:
+	case api.AlertQuorumLost, api.AlertDataLost, api.AlertServerDown, api.AlertDiskFull, api.AlertErrorRate, api.AlertInstanceFailed, api.AlertInstanceWaiting:
 		severity = "critical"
 	case kindTest:
 		severity = "info"
 	}
-	labels := map[string]string{"alertname": string(k.kind), "severity": severity, "cluster": m.Cluster, "service": k.service, "node": k.node, "host": k.host}
+	labels := map[string]string{
+		"alertname": string(k.kind), "severity": severity, "cluster": m.Cluster, "service": k.service, "node": k.node, "host": k.host, "problem": k.problem,
+	}
 	if k.id != "" {
 		labels["instance"] = k.service + ":" + k.id
 	}
@@ -149,10 +164,10 @@ func (m *message) wire(e entry) wireAlert {
 	return w
 }
 
-// alertmanager returns the body for POST /api/v2/alerts.
+// alertmanager returns the body for POST /api/v2/alerts. A quiet alert stays alive there until its end is told.
 func (m *message) alertmanager() any {
 	var out []wireAlert
-	for _, e := range m.all() {
+	for _, e := range append(m.all(), m.Quiet...) {
 		w := m.wire(e)
 		if e.Kind == kindTest {
 			w.EndsAt = m.At.UTC().Add(testValidFor)

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"context"
 	"net/http"
 	"sync"
 	"time"
@@ -59,29 +60,40 @@ func (k *healthCache) get(s *Server) api.ClusterHealth {
 	return k.last
 }
 
-// checkUp finds what is not well.
-func (s *Server) checkUp(status api.ClusterStatus, now time.Time) api.ClusterHealth {
-	h := api.ClusterHealth{Problems: status.Problems(now)}
-	for svc := range s.cfg.Cluster.View().Services() {
-		if p := svc.Problem(); p != nil && len(h.Problems) < mostProblems {
+// checkUp counts what is not well, and lists the first of it.
+func (s *Server) checkUp(status api.ClusterStatus, now time.Time) (h api.ClusterHealth) {
+	s.eachProblem(status, now, func(p *api.Health) {
+		if h.Unwell++; len(h.Problems) < mostProblems {
 			h.Problems = append(h.Problems, *p)
+		}
+	})
+	h.Well = h.Unwell == 0
+	return h
+}
+
+// Problems returns all that GET /health/cluster counts as not well.
+func (s *Server) Problems(ctx context.Context) (all []api.Health) {
+	s.eachProblem(s.cfg.Members.Status(ctx), s.cfg.Now(), func(p *api.Health) { all = append(all, *p) })
+	return all
+}
+
+func (s *Server) eachProblem(status api.ClusterStatus, now time.Time, found func(*api.Health)) {
+	for _, p := range status.Problems(now) {
+		found(&p)
+	}
+	for svc := range s.cfg.Cluster.View().Services() {
+		if p := svc.Problem(); p != nil {
+			found(p)
 		}
 	}
 	for _, job := range s.cfg.Jobs.Jobs("") {
-		if p := job.Problem(); p != nil && len(h.Problems) < mostProblems {
-			h.Problems = append(h.Problems, *p)
+		if p := job.Problem(); p != nil {
+			found(p)
 		}
 	}
-	h.Unwell = len(h.Problems)
 	for i := range s.cfg.Cluster.View().Instances("") {
-		one := s.current(i).Health()
-		if !one.Unwell() {
-			continue
-		}
-		if h.Unwell++; len(h.Problems) < mostProblems {
-			h.Problems = append(h.Problems, *one)
+		if one := s.current(i).Health(); one.Unwell() {
+			found(one)
 		}
 	}
-	h.Well = h.Unwell == 0
-	return h
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/alerts"
 )
 
@@ -10,8 +11,9 @@ import (
 func (n *Node) openAlerts(context.Context, Config) error {
 	cfg := alerts.Config{
 		State: n.consensus, Sealed: n.sealedValues(), Dir: n.path("alerts"), Domain: n.cfg.Domain,
-		Cluster: admin{n}.known, Certificates: n.certificates.Status, Replicas: n.replicas.ClusterProblems, Backups: n.backups.Problems, Usage: n.clusterUsage,
-		Now: n.now, Logger: n.log,
+		Cluster: admin{n}.known, Certificates: n.certificates.Status, Usage: n.clusterUsage,
+		Health: func(ctx context.Context) []api.Health { return n.api.Problems(ctx) }, // n.api is opened later
+		Now:    n.now, Logger: n.log,
 	}
 	if n.cfg.File != "" { // a start in another directory removes no receiver
 		cfg.Declared = n.cfg.Receivers

@@ -92,6 +92,22 @@ func TestARolloutThatWentBackIsAnAlert(t *testing.T) {
 	}
 }
 
+func TestProblemsOfHealthAreAlerts(t *testing.T) {
+	t.Parallel()
+	n := servertest.Start(t, servertest.Config{TOML: "[service.app]\ncommand = 'true'\n"})
+	_, err := n.Client.SetEligibility(t.Context(), n.ID, api.EligibilityDraining, nil)
+	noError(t, err)
+	for _, id := range []string{"a", "b"} {
+		_, err := n.Client.PutInstance(t.Context(), &api.Instance{Service: "app", ID: id, Desired: api.DesiredRunning}, nil)
+		noError(t, err)
+	}
+	awaitAlerts(t, "one alert has both instances", func() bool {
+		all, err := n.Client.Alerts(t.Context())
+		noError(t, err)
+		return len(all) == 1 && all[0].Kind == api.AlertInstanceWaiting && strings.Contains(all[0].Summary, "app:a (and 1 more) waits for a server: ")
+	})
+}
+
 // A receiver stays until no server's file declares it.
 func TestReceiversOfTwoFiles(t *testing.T) {
 	t.Parallel()
