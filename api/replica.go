@@ -67,6 +67,16 @@ func (i *Instance) Stranded() bool {
 	return (s == StateAsleep || s == StateStopped) && o != nil && (o.Trouble == TroubleLost || i.DataAt() != i.Node && o.Reason != "")
 }
 
+// AwaitsHandover reports whether an instance has left n, which is behind and still has its data.
+func (i *Instance) AwaitsHandover(n *Node) bool {
+	return i.DataNode == n.ID && i.Node != n.ID && n.Reachable() && n.Behind != ""
+}
+
+// WaitsForHandover says that an instance waits for n, which is behind. The node's reason says what to do.
+func WaitsForHandover(n *Node) string {
+	return "waits for " + n.Name + ", which is behind and can't hand it over: " + n.Behind
+}
+
 // ReplicateEvery returns StorageReplicateEvery or its default.
 func (s *Service) ReplicateEvery() Duration {
 	return cmp.Or(s.StorageReplicateEvery, DefaultReplicateEvery)

@@ -30,6 +30,7 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 		v := seen.look(c.View(), now, cfg.Now())
 		v.shuttingDown, off = cfg.Shutdowns.look()
 		plan := ahead.filter(ctx, v, schedule.PlanWithReasons(v, now, leases{c, cfg.Now}))
+		plan, held := withHandover(ctx, cfg, v.View, plan)
 		plan = append(plan, stayed(v.View, off)...)
 		for batch := range slices.Chunk(plan, BatchSize) {
 			if err := c.Place(ctx, batch); err != nil {
@@ -45,12 +46,12 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 				return err
 			}
 		}
-		if len(plan) == 0 && (len(ahead.all) > 0 || stuck(v.View)) {
+		if len(plan) == 0 && (held || len(ahead.all) > 0 || stuck(v.View)) {
 			if err := pause(ctx, idlePause); err != nil {
 				return err
 			}
 		}
-		if err := nextChange(ctx, v, now, clock, cfg.Shutdowns, ahead.ended); err != nil {
+		if err := nextChange(ctx, v, now, clock, cfg.Shutdowns, ahead.ended, held); err != nil {
 			return err
 		}
 	}
@@ -58,12 +59,13 @@ func reconcile(ctx context.Context, cfg Config, clock clock, seen sightings) err
 
 // nextChange waits until the plan could be another one. Any change since v, our own placements
 // included, has closed the channel of v already: the next round sees all changes at once.
-// Deadlines count from the time of the last plan, because one may have passed since.
-func nextChange(ctx context.Context, v patientView, planned time.Time, clock clock, off *Shutdowns, copied <-chan struct{}) error {
+// Deadlines count from the time of the last plan, because one may have passed since. Held says that
+// a node has refused a handover: no change of the state need tell that it follows again.
+func nextChange(ctx context.Context, v patientView, planned time.Time, clock clock, off *Shutdowns, copied <-chan struct{}, held bool) error {
 	var timer <-chan time.Time
 	now := clock.now()
 	at, ok := nextDeadline(v, planned)
-	if soon := now.Add(leasePause); (overdue(v, now) || off.any()) && (!ok || soon.Before(at)) {
+	if soon := now.Add(leasePause); (held || overdue(v, now) || off.any()) && (!ok || soon.Before(at)) {
 		at, ok = soon, true
 	}
 	if ok {

@@ -67,6 +67,8 @@ func (p *planner) explainStay(g *group, i *api.Instance, f fate, at int32) {
 		reason = n.Name + " has left and is expected back"
 	case dataThere:
 		reason = "its data are on " + n.Name + ", which has left and is expected back"
+	case noHandover:
+		reason = api.WaitsForHandover(n)
 	case pinnedThere:
 		reason = n.Name + " is draining, but it is pinned there"
 	case unfitThere:
@@ -88,7 +90,7 @@ func (p *planner) explainStay(g *group, i *api.Instance, f fate, at int32) {
 			}
 		}
 	}
-	p.why.add(api.Decision{Ref: i.Ref(), From: i.Node, Node: i.Node, Reason: reason, Waits: f == boundThere || f == dataThere})
+	p.why.add(api.Decision{Ref: i.Ref(), From: i.Node, Node: i.Node, Reason: reason, Waits: f == boundThere || f == dataThere || f == noHandover})
 }
 
 func cantExecute(n *api.Node, i *api.Instance) string {

@@ -42,7 +42,7 @@ func Move(v View, i *api.Instance, to string) (state.Placement, error) {
 // immovable says why an instance can't leave its node now; "" if it can.
 func (p *planner) immovable(i *api.Instance) string {
 	at, placed := p.byID[i.Node]
-	switch _, known := p.view.Service(i.Service); {
+	switch s, known := p.view.Service(i.Service); {
 	case !placed || !known:
 		return "it is on no node: 'ten plan' says why"
 	case !p.nodes[at].Reachable():
@@ -51,6 +51,8 @@ func (p *planner) immovable(i *api.Instance) string {
 		return "it is pinned to a node: remove the pin first"
 	case i.Previous != nil || i.DataAt() != i.Node:
 		return "it is still moving: try again when it has arrived"
+	case p.nodes[at].Behind != "" && NeedsHandover(s, i):
+		return "it stays, because " + p.nodes[at].Name + " is behind and can't hand it over: " + p.nodes[at].Behind
 	}
 	return ""
 }

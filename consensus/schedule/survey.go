@@ -38,6 +38,7 @@ const (
 	boundThere
 	nodeLeft
 	dataThere
+	noHandover // it is to leave a node that is behind
 	pinnedThere
 	unfitThere
 )
@@ -93,9 +94,9 @@ func (p *planner) fateOf(s *api.Service, i *api.Instance) (f fate, at int32) {
 	case down:
 		return p.fateOnDown(s, i, n.Node), at
 	case shuttingDown:
-		return fateOnShutdown(s, i), at
+		return unlessHeld(fateOnShutdown(s, i), s, i, n.Node), at
 	case draining:
-		return fateOnDraining(i), at
+		return unlessHeld(fateOnDraining(i), s, i, n.Node), at
 	case behind:
 		return fateOnBehind(s, i), at
 	default:
@@ -144,6 +145,20 @@ func fateOnBehind(s *api.Service, i *api.Instance) fate {
 		return stays
 	}
 	return unheard
+}
+
+// NeedsHandover reports whether an instance can start elsewhere only after its node has learned of the
+// move. That node has to end the program and send the data, or say that there are none.
+func NeedsHandover(s *api.Service, i *api.Instance) bool {
+	return (s.Persist() || s.Disconnect() == api.DisconnectStop) && fateOnBehind(s, i) != unheard
+}
+
+// unlessHeld returns f, unless that takes an instance from a node that can't hand it over.
+func unlessHeld(f fate, s *api.Service, i *api.Instance, n *api.Node) fate {
+	if f.leaves() && n.Behind != "" && NeedsHandover(s, i) {
+		return noHandover
+	}
+	return f
 }
 
 // isBound reports whether an instance whose node is down has to wait for the node with its data,
