@@ -75,6 +75,8 @@ type PlanRequest struct {
 type PlanResult struct {
 	Index   uint64     `json:"index"` // of the state that was planned on
 	Changes []Decision `json:"changes"`
+	// NoQuorum says why the nodes that remain after Lose could change nothing. No instance moves then.
+	NoQuorum string `json:"no_quorum,omitempty"`
 }
 
 // Decision says where one instance goes and why, or why it goes nowhere.

@@ -19,7 +19,7 @@ func (a *app) planCommand() *cobra.Command {
 		Long: `Shows where the leader would place all instances, those of a service or fleet,
 or one instance. It gives the reason for each choice, or says why no node fits.
 You may name an instance that does not exist yet. The command changes nothing.
-It exits with 1 if an instance has no place.`,
+It exits with 1 if an instance has no place, or if --lose leaves no quorum.`,
 		Example:           "  ten plan\n  ten plan notes:alice\n  ten plan --drain n2\n  ten plan --lose n2",
 		Args:              between(0, 1),
 		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
@@ -51,6 +51,9 @@ It exits with 1 if an instance has no place.`,
 			}
 			if err := a.printPlan(result, names); err != nil {
 				return err
+			}
+			if result.NoQuorum != "" {
+				return errors.New("nothing could move or be changed: " + result.NoQuorum)
 			}
 			if len(lose) > 0 && len(result.Changes) > 0 && !a.json {
 				a.note("%s", lossSummary(result.Changes))
@@ -200,17 +203,22 @@ func (a *app) printPlan(p *api.PlanResult, names map[string]string) error {
 	return a.printExclusions(p.Changes)
 }
 
-// printExclusions prints in full what excludes every node for an instance. Instances with the same
-// exclusions share a line.
+// printExclusions prints in full what excludes every node for an instance, and what an instance waits
+// for. Instances with the same reason share a line.
 func (a *app) printExclusions(changes []api.Decision) error {
 	groups := map[string][]string{} // instances, by what excludes them
 	var order []string
 	for i := range changes {
 		d := &changes[i]
-		if d.Node != "" || len(d.Excluded) == 0 {
+		var why string
+		switch {
+		case d.Waits && a.screen.out: // the table cuts off what to do
+			why = d.Reason
+		case d.Node == "" && len(d.Excluded) > 0:
+			why = "excluded by " + d.Exclusions()
+		default:
 			continue
 		}
-		why := d.Exclusions()
 		if groups[why] == nil {
 			order = append(order, why)
 		}
@@ -221,7 +229,7 @@ func (a *app) printExclusions(changes []api.Decision) error {
 		if n := len(groups[why]) - 1; n > 0 {
 			who += fmt.Sprintf(" and %d more", n)
 		}
-		text := wrap(cleanText(who+": excluded by "+why), a.tableWidth(), "", "  ")
+		text := wrap(cleanText(who+": "+why), a.tableWidth(), "", "  ")
 		if err := a.printf("\n%s\n", text); err != nil {
 			return err
 		}

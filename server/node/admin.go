@@ -172,13 +172,21 @@ func (a admin) Promote(ctx context.Context, id string) error {
 
 // Plan implements httpapi.Members. It refuses a service that PutService would refuse. Only the leader
 // knows the leases, so a follower counts them all as running.
-func (a admin) Plan(_ context.Context, r api.PlanRequest) (api.PlanResult, error) {
+func (a admin) Plan(ctx context.Context, r api.PlanRequest) (api.PlanResult, error) {
 	if r.Service != nil {
 		if err := (cluster{Node: a.consensus, able: a.able}).checkRunnable(r.Service); err != nil {
 			return api.PlanResult{}, err
 		}
 	}
-	return schedule.Explain(a.consensus.View(), a.now().UTC(), endedLeases{a.consensus}, r)
+	v := a.checkDisks(ctx, a.consensus.View(), r.Drain...)
+	plan, err := schedule.Explain(v, a.now().UTC(), endedLeases{a.consensus}, r)
+	if err != nil || len(r.Lose) == 0 {
+		return plan, err
+	}
+	if why := noQuorum(v.Nodes(), a.roles(), r.Lose); why != "" {
+		return withoutQuorum(plan, why, r.Lose), nil
+	}
+	return plan, nil
 }
 
 // endedLeases implements schedule.Leases.

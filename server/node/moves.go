@@ -96,7 +96,7 @@ func (m *mover) plan(ctx context.Context, ref api.Ref, to string) (state.Placeme
 	if to != "" && in.Node == to {
 		return state.Placement{Ref: ref, Node: to, Generation: in.Generation}, nil // which has no effect
 	}
-	return schedule.Move(v, in, to)
+	return schedule.Move(m.n.checkDisks(ctx, v, in.Node), in, to)
 }
 
 // Place implements peering.Moves.
