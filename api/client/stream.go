@@ -14,7 +14,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
-func readLogs(path string, q api.LogQuery) request {
+func readLogs(path string, q api.LogQuery, more ...string) request {
 	limit, after := "", ""
 	if q.Limit > 0 {
 		limit = strconv.Itoa(q.Limit)
@@ -22,13 +22,21 @@ func readLogs(path string, q api.LogQuery) request {
 	if q.After > 0 {
 		after = strconv.FormatUint(q.After, 10)
 	}
-	return read(path, "process", q.Service, "id", q.Instance, "level", string(q.Level), "search", q.Search, "limit", limit, "after", after)
+	return read(path, append(more, "process", q.Service, "id", q.Instance, "level", string(q.Level), "search", q.Search, "limit", limit, "after", after)...)
 }
 
 // Logs returns the newest entries that match, oldest first.
 func (c *Client) Logs(ctx context.Context, q api.LogQuery) ([]api.LogEntry, error) {
 	var out []api.LogEntry
 	_, err := c.do(ctx, readLogs("/api/logs", q), &out)
+	return out, err
+}
+
+// MaskedLogs is [Client.Logs] with *** for the secrets of each entry's service and instance.
+// An older server refuses it.
+func (c *Client) MaskedLogs(ctx context.Context, q api.LogQuery) ([]api.LogEntry, error) {
+	var out []api.LogEntry
+	_, err := c.do(ctx, readLogs("/api/logs", q, "masked", "true"), &out)
 	return out, err
 }
 

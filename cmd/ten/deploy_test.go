@@ -155,3 +155,14 @@ func TestLastWordsOnStdout(t *testing.T) {
 		t.Errorf("got %q", &out)
 	}
 }
+
+func TestLastWordsAreMasked(t *testing.T) {
+	for _, level := range []api.Stream{api.Stdout, api.Stderr} {
+		var out bytes.Buffer
+		w := newWorld(t)
+		w.server.entries = []api.LogEntry{{Service: "notes", Instance: "alice", Time: noon, Level: level, Message: "bad key sesame"}}
+		if w.app(&out, &out).showLastWords(t.Context(), api.Ref{Service: "notes", ID: "alice"}, noon); out.String() != "log: bad key ***\n" {
+			t.Errorf("%s: got %q", level, &out)
+		}
+	}
+}

@@ -336,6 +336,9 @@ func (f *fakeServer) logsOf(r *http.Request) []api.LogEntry {
 		if l := q.Get("level"); l != "" && l != string(e.Level) {
 			continue
 		}
+		if q.Has("masked") {
+			e.Message = strings.ReplaceAll(e.Message, "sesame", "***")
+		}
 		if strings.Contains(e.Message, q.Get("search")) {
 			out = append(out, e)
 		}

@@ -138,15 +138,16 @@ func (a *app) showBuild(ctx context.Context, c *client.Client, service string, r
 }
 
 // showLastWords prints what a failed instance has written since a time: to stderr, or else to stdout.
-// The reader of a pipeline's log may have no other way to see it.
+// The reader of a pipeline's log may have no other way to see it, and must see no secret. An older
+// server can't mask them, so nothing is printed.
 func (a *app) showLastWords(ctx context.Context, ref api.Ref, since time.Time) {
 	const lines = 20
 	a.ask(ctx, func(ctx context.Context, c *client.Client) error {
 		q := api.LogQuery{Service: ref.Service, Instance: ref.ID, Level: api.Stderr, Limit: 2 * lines}
-		entries, err := c.Logs(ctx, q)
+		entries, err := c.MaskedLogs(ctx, q)
 		if len(entries) == 0 || entries[len(entries)-1].Time.Before(since) {
 			q.Level = api.Stdout
-			entries, err = c.Logs(ctx, q)
+			entries, err = c.MaskedLogs(ctx, q)
 		}
 		seen := map[string]bool{"": true} // a program that is started twice says everything twice
 		entries = slices.DeleteFunc(entries, func(e api.LogEntry) bool {

@@ -156,6 +156,15 @@ func (v *View) History(name string) (*api.History, bool) {
 	return &api.History{Service: s.spec, Revisions: revisions, Entries: slices.Clip(l.Entries)}, true
 }
 
+// Revisions returns a service as each of its kept revisions has it, with the secrets. The newest is last.
+func (v *View) Revisions(name string) []*api.Service {
+	s, ok := v.services.get(name)
+	if !ok {
+		return nil
+	}
+	return s.all()
+}
+
 // setLedger stores l, which must not be changed afterwards. It reports whether the service exists.
 func (d *data) setLedger(l *ledger) bool {
 	have, ok := d.services.get(l.Service)

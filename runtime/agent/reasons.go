@@ -34,6 +34,17 @@ const (
 const reasonBackground = "it went to the background: a program has to stay in the foreground " +
 	"(or it had nothing to do: it ended with exit code 0 before it accepted connections)"
 
+// Mask returns a function that hides the secrets of services in a line of output, as reasons hide them.
+func Mask(services ...*api.Service) func(line string) string {
+	var p diagnose.Program
+	for _, svc := range services {
+		p.Secrets = append(p.Secrets, diagnose.Secrets(svc.Env, svc.SecretEnv)...)
+	}
+	slices.SortFunc(p.Secrets, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(a, b)) }) // one may contain another
+	p.Secrets = slices.Compact(p.Secrets)
+	return p.Mask
+}
+
 // program returns what is known of the run. An adopted run has no spec, and gets no advice on paths.
 func (s *supervisor) program() diagnose.Program {
 	svc := s.m.Service

@@ -426,6 +426,7 @@ func (s *Server) lastLines(c *call, ref api.Ref, ended bool) []api.LogEntry {
 	if err != nil {
 		s.cfg.Logger.WarnContext(c.ctx, "query log of failed instance", "service", ref.Service, "id", ref.ID, "error", err)
 	}
+	s.mask(entries)
 	return slices.DeleteFunc(entries, func(e api.LogEntry) bool { return e.Time.Before(c.begun) })
 }
 

@@ -53,6 +53,9 @@ func (s *Server) listLogs(c *call) (list[api.LogEntry], error) {
 		leave()
 		return nil, err
 	}
+	if c.args.flag("masked") {
+		s.mask(entries)
+	}
 	end := time.Now().Add(answerTime) // of a connection, so it is the real clock's
 	return func(yield func(api.LogEntry) bool) {
 		defer leave()
@@ -66,6 +69,26 @@ func (s *Server) listLogs(c *call) (list[api.LogEntry], error) {
 			}
 		}
 	}, nil
+}
+
+func maskedParam() param {
+	return param{name: "masked", kind: kindBool, about: "with *** for the secret variables of each entry's service and instance"}
+}
+
+// mask hides the secrets in entries that are quoted to somebody.
+func (s *Server) mask(entries []api.LogEntry) {
+	if s.cfg.Mask == nil {
+		return
+	}
+	masks := map[api.Ref]func(string) string{}
+	for i := range entries {
+		e := &entries[i]
+		ref := api.Ref{Service: e.Service, ID: e.Instance}
+		if masks[ref] == nil {
+			masks[ref] = s.cfg.Mask(ref)
+		}
+		e.Message = masks[ref](e.Message)
+	}
 }
 
 // streamLogs sends the entries after ?after, or the newest ?limit of each node (without it none),

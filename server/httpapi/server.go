@@ -139,6 +139,8 @@ type Config struct {
 	Stale func() (asOf time.Time, stale bool)
 	// DiffData compares an instance's present data with a directory of a node.
 	DiffData func(ctx context.Context, in *api.Instance, node, path string) ([]api.DataDifference, error)
+	// Mask returns what hides the secrets of an instance and its service in a line of output. Nil: there are none.
+	Mask func(api.Ref) func(line string) string
 	// AsCaller makes the writes of a context those of who sent the request. Default: [auth.WithPrincipal].
 	AsCaller func(context.Context, auth.Principal) context.Context
 	// Routed returns once this node routes requests by the state at an index, or soon after that

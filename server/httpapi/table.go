@@ -53,7 +53,7 @@ func serverTable(metricsPublic bool) []endpoint {
 		{"GET", "/api/node", admin, "getNode", "The node that answers", blockParams(), read((*Server).getNode)},
 		{"POST", "/api/upgrade", admin, "upgrade", "Replace the serving ten; no instance is restarted", nil, optional(write((*Server).upgrade))},
 
-		{"GET", "/api/logs", tenant, "listLogs", "The newest log entries, oldest first", logParams(), read((*Server).listLogs)},
+		{"GET", "/api/logs", tenant, "listLogs", "The newest log entries, oldest first", append(logParams(), maskedParam()), read((*Server).listLogs)},
 		{"GET", "/api/logs/stream", tenant, "streamLogs", "Log entries as they come (SSE)", append(logParams(), lastEvent()), stream[api.LogEntry]((*Server).streamLogs)},
 		{"GET", "/api/events", tenant, "streamEvents", "Changes of the state as they come (SSE)", events, stream[api.Event]((*Server).streamEvents)},
 

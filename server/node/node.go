@@ -353,7 +353,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		Registry: n.registry, MetricsPublic: n.cfg.MetricsPublic, Metrics: metrics, Upgrade: opts.Upgrade, Logger: n.log, Now: opts.Now,
 		Members: admin{n}, Consistent: n.consistentView, Stale: n.consensus.Stale, AsCaller: n.asCaller, Routed: n.awaitRouting, Sessions: n.sessions(),
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
-		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson,
+		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson, Mask: n.mask,
 		Seeing: httpapi.Seeing{Usage: n.clusterUsage, Alerts: n.alerts.Alerts}, Receivers: n.alerts, Series: n.usage.cluster.Series,
 	})
 	if err != nil {

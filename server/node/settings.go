@@ -10,6 +10,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/consensus/state"
+	"github.com/tenement-fleet/tenement/runtime/agent"
 )
 
 // variableContext binds a sealed value to one variable of one instance.
@@ -72,6 +73,22 @@ func withSettings(keys *secret.Keyring, in *api.Instance, svc *api.Service) (*ap
 		opened.Env[name] = value
 	}
 	return opened.Apply(in.Settings).Over(svc), nil
+}
+
+// maskOf returns what hides an instance's secrets in its output. It covers every kept revision: a
+// rollout may have gone back from the one that printed.
+func maskOf(keys *secret.Keyring, v *state.View, ref api.Ref) func(string) string {
+	all := v.Revisions(ref.Service)
+	if in, ok := v.Instance(ref); ok && len(all) > 0 {
+		own, _ := withSettings(keys, in, all[len(all)-1]) // no program starts with a secret that can't be opened
+		all = append(all, own)
+	}
+	return agent.Mask(all...)
+}
+
+// mask is httpapi.Config.Mask.
+func (n *Node) mask(ref api.Ref) func(string) string {
+	return maskOf(n.peers.Keyring, n.consensus.View(), ref)
 }
 
 // PutInstance implements httpapi.Cluster. It seals the secrets before they reach Raft, and refuses

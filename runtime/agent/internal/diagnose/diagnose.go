@@ -51,6 +51,8 @@ var (
 	keys       = pattern(`/\.(ssh|gnupg|aws|kube|docker|netrc|git)(/|$)|^/etc(/g?shadow|/ssh|/ssl/private|/sudoers|$)`)
 	secretName = pattern(`(?i)key|secret|token|pass|credential`)
 	password   = pattern(`(://[^/\s:@]*:)[^\s@]+@`)
+
+	placeholder = pattern(`\{[a-z_]+\}`)
 )
 
 // Program is what is known of a program that has printed something.
@@ -67,6 +69,9 @@ func Secrets(env map[string]string, declared []string) (values []string) {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if slices.Contains(declared, name) || len(env[name]) >= 6 && secretName().MatchString(name) {
 			values = append(values, strings.FieldsFunc(env[name], func(r rune) bool { return r == '\n' || r == '\r' })...)
+			if parts := placeholder().Split(env[name], -1); len(parts) > 1 { // the program gets other text between them
+				values = append(values, slices.DeleteFunc(parts, func(part string) bool { return len(part) < 6 })...)
+			}
 		}
 	}
 	slices.SortStableFunc(values, func(a, b string) int { return len(b) - len(a) })
@@ -100,18 +105,24 @@ func (p Program) Explain(printed []string) (line, advice string) {
 	return strings.TrimSpace(line), p.clean(advice)
 }
 
-func (p Program) clean(text string) string {
+// Mask returns a line without colours, and with *** for the secrets and for passwords in URLs.
+func (p Program) Mask(text string) string {
 	text = colour().ReplaceAllString(text, "")
 	for _, secret := range p.Secrets {
 		text = strings.ReplaceAll(text, secret, "***")
 	}
+	return password().ReplaceAllString(text, "$1***@")
+}
+
+func (p Program) clean(text string) string {
+	text = p.Mask(text)
 	text = text[:min(len(text), mostBytes)]
 	return strings.TrimRight(strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return ' '
 		}
 		return r
-	}, password().ReplaceAllString(text, "$1***@")), " ")
+	}, text), " ")
 }
 
 // paths returns what looks like a path in the lines of a kind, as absolute paths. Within a line the
