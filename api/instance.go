@@ -185,7 +185,7 @@ type Trouble string
 
 // The kinds of trouble.
 const (
-	TroubleLost    Trouble = "lost"    // its node is down, or has left
+	TroubleLost    Trouble = "lost"    // its node is down or has left, or its data can't come from their node
 	TroubleUnknown Trouble = "unknown" // nobody has heard of it for too long
 	TroubleWaiting Trouble = "waiting" // no node can run it for now
 )

@@ -21,6 +21,9 @@ func (s *Server) current(i *api.Instance) *api.Instance {
 		if o, ok := s.cfg.Runtime.Observed(i.Ref()); ok && o.Generation == i.Generation {
 			c := *i
 			c.Observed = &o
+			if why := s.awaitedData(&c); why != "" {
+				o.Trouble, o.Reason = api.TroubleLost, why
+			}
 			return &c
 		}
 	}
@@ -72,6 +75,9 @@ func (s *Server) trouble(i *api.Instance) (api.Trouble, string) {
 		}
 		return api.TroubleLost, why
 	}
+	if why := s.awaitedData(i); why != "" {
+		return api.TroubleLost, why
+	}
 	asOf, stale := s.cfg.Stale()
 	switch {
 	case i.Previous == nil && i.Observed != nil && i.Observed.Generation != i.Generation:
@@ -82,6 +88,26 @@ func (s *Server) trouble(i *api.Instance) (api.Trouble, string) {
 		return api.TroubleUnknown, "there is no leader, and nothing was heard of its node " + n.Name
 	default:
 		return api.TroubleUnknown, "there is no leader, and nothing was heard of its node " + n.Name + " since " + asOf.UTC().Format(time.RFC3339)
+	}
+}
+
+// awaitedData says why the data of an instance at rest can't come from its former node; "" if they can.
+// An instance that tries to start reports that itself.
+func (s *Server) awaitedData(i *api.Instance) string {
+	if state := i.State(); i.DataAt() == i.Node || state != api.StateAsleep && state != api.StateStopped {
+		return ""
+	}
+	v := s.cfg.Cluster.View()
+	n, member := v.Node(i.DataNode)
+	switch svc, known := v.Service(i.Service); {
+	case !member || !known:
+		return ""
+	case i.AwaitsHandover(n):
+		return api.WaitsForHandover(n)
+	case !n.Reachable() && i.BoundToData(svc) && !failsOver(v, svc, i, n):
+		return waitsForData(v, i, n)
+	default:
+		return ""
 	}
 }
 

@@ -192,8 +192,8 @@ func (k *Keeper) failoverProblems() []api.Health {
 	return t.problems(onItsServer)
 }
 
-// stateProblems names the instances at rest that wait for a lost node, and those that have lately
-// started empty. It also reports whether any instance has data to fetch.
+// stateProblems names the instances at rest that wait for a node that is lost or behind, and those
+// that have lately started empty. It also reports whether any instance has data to fetch.
 func (k *Keeper) stateProblems(v *state.View) (problems []api.Health, fetching bool) {
 	t := tally{}
 	for in := range v.Instances("") {
@@ -203,6 +203,8 @@ func (k *Keeper) stateProblems(v *state.View) (problems []api.Health, fetching b
 		}
 		if n := awaited(v, in); n != nil {
 			t.add(in.Ref(), "waiting", func() string { return in.Ref().String() + " " + v.WaitsFor(in, n) })
+		} else if n, ok := v.Node(in.DataNode); ok && in.AwaitsHandover(n) {
+			t.add(in.Ref(), "waiting", func() string { return in.Ref().String() + " " + api.WaitsForHandover(n) })
 		}
 	}
 	for r := range v.Replicas() {

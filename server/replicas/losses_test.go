@@ -85,3 +85,17 @@ func TestAFailureSaysWhenItIsTriedAgain(t *testing.T) {
 		}
 	})
 }
+
+func TestSleepersWhoseDataCannotArriveShareALine(t *testing.T) {
+	s := placed(t)
+	k := New(Config{Dir: t.TempDir(), State: s, Now: time.Now})
+	s.do(state.Command{NodeBehind: &state.NodeBehind{ID: "owner", Reason: "its disk is full"}})
+	if got, _ := k.stateProblems(s.View()); len(got) != 0 {
+		t.Errorf("it can wake where its data are, got %+v", got)
+	}
+	s.do(state.Command{Place: &state.Place{Placements: []state.Placement{{Ref: tenant, Node: "holder", Generation: 2}}}})
+	got, _ := k.stateProblems(s.View())
+	if len(got) != 1 || got[0].About != "service app" || !strings.HasPrefix(got[0].Reason, "app:a waits for owner, which is behind") {
+		t.Errorf("got %+v", got)
+	}
+}
