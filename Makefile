@@ -22,7 +22,7 @@ PACKAGES ?= $(shell echo $$(( $$(getconf _NPROCESSORS_ONLN) + 2 )))
 TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
 
-.PHONY: help run build dashboard test-dashboard release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
+.PHONY: help run build browser dashboard test-dashboard release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -37,12 +37,14 @@ dashboard/node_modules: dashboard/package-lock.json
 	@command -v npm >/dev/null || { echo "make: the dashboard is built with Node.js 20.19 or later, and npm is not on PATH" >&2; exit 1; }
 	cd dashboard && npm ci && touch node_modules
 
-test-dashboard: dashboard ## the dashboard in Chromium against three servers; SCREENSHOTS=1 renews those of the manual
+test-dashboard: dashboard browser ## the dashboard in Chromium against three servers; SCREENSHOTS=1 renews those of the manual
 	@[ -z "$$CI" ] || [ -z "$$(git status --porcelain server/dashboard/dist)" ] || \
 	  { echo "make $@: server/dashboard/dist is stale: run make dashboard, and commit it" >&2; exit 1; }
-	@$(browser-needs)
 	$(MAKE) build
 	cd dashboard && npm --silent test
+
+browser:
+	@$(browser-needs)
 
 release: ## archives, .deb, .rpm, SBOMs and checksums in dist/; TARGETS=linux/amd64 chooses
 	rm -rf dist

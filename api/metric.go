@@ -29,7 +29,7 @@ const (
 	maxPushedBytes = 512 // of the labels' names and values together
 )
 
-// MetricPush is the body of POST /api/metrics. The node that receives it keeps the series in memory
+// MetricPush is the body of POST /api/metrics. The node that receives it keeps the series
 // and exports it in its /metrics.
 type MetricPush struct {
 	Name   string            `json:"name"`

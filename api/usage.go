@@ -66,8 +66,8 @@ type RevisionUsage struct {
 	Traffic
 }
 
-// Series answers GET /api/usage/series: the last hours in equal steps, oldest first. Servers keep
-// them in memory, so they begin when the servers did.
+// Series answers GET /api/usage/series: the last hours in equal steps, oldest first. A server that
+// crashes loses its part.
 type Series struct {
 	Step   Duration `json:"step"`
 	Points []Point  `json:"points"`

@@ -34,14 +34,15 @@
   const tab = $derived(tabs.find((t) => t.screens.includes(place.screen)) ?? tabs[0]!);
   const screen = $derived(tab.screens.includes(place.screen) ? place.screen : "");
   const found = $derived(live.loaded ? findings() : []);
+  const wrong = $derived(found.filter((f) => f.tone !== "quiet").length);
 
   // The tab's title and icon tell of trouble while people look at something else.
   const colour = $derived.by(() => {
     if (!live.loaded || live.lostAt || live.resting) return "gray";
-    return found.length || live.status.stale ? "crimson" : "seagreen";
+    return wrong || live.status.stale ? "crimson" : "seagreen";
   });
   $effect(() => {
-    document.title = signedIn ? `${found.length ? `(${found.length}) ` : ""}${place.object || tab.label} · tenement` : "tenement";
+    document.title = signedIn ? `${wrong ? `(${wrong}) ` : ""}${place.object || tab.label} · tenement` : "tenement";
     const icon = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 16 16"><rect x="2" width="12" height="16" rx="2" fill="${colour}"/><path d="M5 3h2v3H5zm4 0h2v3H9zM5 9h2v3H5zm4 0h2v3H9z" fill="white"/></svg>`;
     document.querySelector<HTMLLinkElement>("link[rel=icon]")!.href = "data:image/svg+xml," + encodeURIComponent(icon);
   });
@@ -90,7 +91,7 @@
     {:else if screen === "servers"}
       <Servers />
     {:else}
-      <Overview {found} />
+      <Overview {found} {wrong} />
     {/if}
   </main>
 {:else if visitor.session}

@@ -104,6 +104,7 @@ test("a lost server, seen from another one and from itself", async ({ admin: pag
   await button(page.getByRole("dialog"), "Remove for good").click();
   await expect(headline(page)).toHaveText("All is well");
   await expect(region(page, "Servers")).toContainText("2 servers");
+  await expect(region(page, "notes: failover from three")).toContainText("went on from a replica");
   expect((await cluster.visit(`${victim.id}.notes`)).status).toBe(200);
   expect(await clicks()).toBeLessThanOrEqual(5);
 

@@ -11,7 +11,8 @@ import type { Alert, Instance, InstanceUsage, Problem, Time, Traffic } from "./t
 export interface Finding {
   title: string;
   reason: string;
-  tone: "bad" | "warn";
+  /** A quiet finding is news, and needs nobody. */
+  tone: "bad" | "warn" | "quiet";
   since?: Time;
   actions: actions.Action[];
   link?: { label: string; href: string };
@@ -33,7 +34,7 @@ export function findings(): Finding[] {
     ...hindered(instances),
     ...unknown(instances),
   ];
-  return [...all.filter((f) => f.tone === "bad"), ...all.filter((f) => f.tone === "warn")];
+  return ["bad", "warn", "quiet"].flatMap((tone) => all.filter((f) => f.tone === tone));
 }
 
 function ofProblem(p: Problem): Finding[] {
@@ -70,6 +71,8 @@ function ofAlert(a: Alert): Finding[] {
       const link = { label: "Who uses most?", href: links.instances({ node: a.node, sort: "disk" }) };
       return [{ ...base, title: `${a.node} is short of disk space`, tone: "bad", link, actions: member ? [actions.setEligibility(member, "draining")] : [] }];
     }
+    case "data_lost":
+      return a.problem?.startsWith("failover") ? [{ ...base, title: `${a.service}: ${a.problem}`, tone: "quiet" }] : [];
     case "certificate_ending":
       return [{ ...base, title: "A certificate ends soon", link: { label: "Servers", href: links.servers } }];
     case "replica_old": {

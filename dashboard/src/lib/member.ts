@@ -5,7 +5,7 @@ export const answers = (m: Member) => (m.status ?? "up") === "up";
 /** A server that is behind answers, but takes no instances and counts for no quorum. */
 export const works = (m: Member) => answers(m) && !m.behind;
 
-export const votes = (m: Member) => m.role === "leader" || m.role === "voter";
+const votes = (m: Member) => m.role === "leader" || m.role === "voter";
 
 /** Returns how many more voters may fail. Below zero there is no quorum. */
 export function spareVotes(all: Member[]): number {

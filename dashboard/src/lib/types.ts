@@ -125,6 +125,7 @@ export interface Alert {
   service?: string;
   id?: string;
   node?: string;
+  problem?: string;
   summary: string;
   since?: Time;
 }
@@ -198,6 +199,7 @@ export interface Storage extends Ref {
 }
 
 export interface Plan {
+  no_quorum?: string;
   changes: { ref: string; from?: string; node?: string; reason: string; waits?: boolean }[] | null;
 }
 

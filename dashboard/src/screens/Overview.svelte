@@ -12,12 +12,12 @@
   import ServerState from "../parts/ServerState.svelte";
   import Timeline from "../parts/Timeline.svelte";
 
-  let { found }: { found: Finding[] } = $props();
+  let { found, wrong }: { found: Finding[]; wrong: number } = $props();
 
   const byGroup = $derived(Map.groupBy(live.instances.values(), groupOf));
   const unsure = $derived(Boolean(live.lostAt || live.status.stale));
   const [verdict, tone] = $derived.by(() => {
-    if (found[0]) return [`${count(found.length, "thing needs", "things need")} attention`, found[0].tone];
+    if (found[0] && wrong) return [`${count(wrong, "thing needs", "things need")} attention`, found[0].tone];
     return unsure ? ["Nobody knows whether all is well", "warn"] : ["All is well", "good"];
   });
 

@@ -1,9 +1,9 @@
 <!-- @component Is there room if a server fails? -->
 <script lang="ts">
   import { call } from "../lib/api";
-  import { count, number } from "../lib/format";
+  import { count, number, sentence } from "../lib/format";
   import { live } from "../lib/live.svelte";
-  import { answers, spareVotes, votes, works } from "../lib/member";
+  import { answers } from "../lib/member";
   import { Reading } from "../lib/reading.svelte";
   import type { Member, Plan } from "../lib/types";
   import ServerCard from "../parts/ServerCard.svelte";
@@ -13,8 +13,8 @@
   /** Asks the scheduler what it would do without a server. */
   async function lossOf(member: Member, signal: AbortSignal) {
     if (up.length === 1) return { well: false, text: "nothing is served. It is the only server that is up." };
-    if (votes(member) && works(member) && spareVotes(live.members) < 1) return { well: false, text: "the quorum is gone, so nothing moves." };
     const plan = await call<Plan>("POST", "/plan", { body: { lose: [member.id] }, signal });
+    if (plan.value.no_quorum) return { well: false, text: sentence(plan.value.no_quorum) };
     const own = (plan.value.changes ?? []).filter((d) => d.from === member.id);
     const waiting = own.filter((d) => d.waits).length;
     const homeless = own.filter((d) => !d.waits && !d.node);
