@@ -13,7 +13,7 @@ test("a crashed program", async ({ admin: page, cluster }) => {
   await picture(page, "overview");
 
   await finding.getByRole("link", { name: "Why?" }).click();
-  await expect(page.getByRole("log")).toContainText("fatal: database is locked");
+  await expect(page.getByRole("log")).toHaveText(/listening.*fatal: database is locked$/s);
   await expect(region(page, "Timeline")).toContainText(/crashed|failed/);
   await accessible(page);
   await picture(page, "instance");

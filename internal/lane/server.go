@@ -63,7 +63,7 @@ func (s *Server) Take(ctx context.Context, nc net.Conn) bool {
 		c.tls = new(tc.ConnectionState())
 	}
 	c.idleEnd = time.Now().Add(s.cfg.HTTP.ReadHeaderTimeout)
-	c.wire.OnClose(func() { c.hear(epoll.Broken) })
+	c.wire.OnClose(func() { c.hear(epoll.Broken) }) //nolint:contextcheck // c has it
 	if !s.add(c) {
 		c.wire.Release()
 		return false

@@ -161,7 +161,7 @@ func TestSlowAgreesWithTheMean(t *testing.T) {
 	}{{1, 11, 2 * ms, 0.002}, {1, 11, 1600 * time.Microsecond, 0.0016}, {2, 11, 4 * ms, 0.002}, {100, 11, 170 * ms, 0.002089}} {
 		f := Figures{Counts: route.Counts{Answers: c.answers, Took: c.took}, Latencies: new(route.Latencies)}
 		f.Latencies[c.bucket] = c.answers
-		if p := f.point(time.Time{}); p.Slow < p.Latency || p.Slow != (time.Duration(c.want*1e9+0.5)).Seconds() {
+		if p := f.point(time.Time{}); p.Slow < p.Latency || p.Slow != time.Duration(c.want*1e9+0.5).Seconds() {
 			t.Errorf("%+v: slow %v, latency %v", c, p.Slow, p.Latency)
 		}
 	}

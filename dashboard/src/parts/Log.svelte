@@ -48,7 +48,8 @@
     }
     const source = new EventSource("/api/logs/stream" + asked);
     let fresh: LogEntry[] = [];
-    const drawing = setInterval(() => fresh.length && (lines = [...lines, ...fresh.splice(0)].slice(-most)), 150);
+    const byTime = (a: LogEntry, b: LogEntry) => Date.parse(a.time) - Date.parse(b.time); // each server sends its own lines
+    const drawing = setInterval(() => fresh.length && (lines = [...lines, ...fresh.splice(0)].sort(byTime).slice(-most)), 150);
     source.onopen = () => ([lines, problem, shown, atEnd] = [[], "", asked, true]);
     source.onmessage = (event) => fresh.push(JSON.parse(event.data as string) as LogEntry) > 2 * most && (fresh = fresh.slice(-most));
     source.onerror = () => {
