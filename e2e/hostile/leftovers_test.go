@@ -159,7 +159,7 @@ func (s *site) traces(t *testing.T, ten int) map[string][]string {
 	}
 	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
 		name := strings.TrimPrefix(path, s.data+"/.ten/")
-		if err == nil && !strings.HasPrefix(name, "raft") && !strings.HasPrefix(name, "logs") {
+		if err == nil && !strings.HasPrefix(name, "raft") && !strings.HasPrefix(name, "logs") && !strings.HasPrefix(name, "history") {
 			add("files", path)
 		}
 		return nil //nolint:nilerr // gone meanwhile
