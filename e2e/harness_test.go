@@ -452,7 +452,7 @@ func (l *tail) String() string {
 func cleanEnv() []string {
 	var env []string
 	for _, kv := range os.Environ() {
-		if !strings.HasPrefix(kv, "TENEMENT_") {
+		if !strings.HasPrefix(kv, "TENEMENT_") || strings.HasPrefix(kv, "TENEMENT_FAST_LANE=") { // the tests run both ways
 			env = append(env, kv)
 		}
 	}

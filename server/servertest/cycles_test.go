@@ -59,8 +59,9 @@ func measure(t *testing.T, n *servertest.Node) usage {
 	}
 	u := usage{goroutines: runtime.NumGoroutine(), fds: len(fds)}
 	err = filepath.WalkDir(n.DataDir, func(path string, _ fs.DirEntry, err error) error {
-		if dir := filepath.Join(n.DataDir, ".ten"); !strings.HasPrefix(path, filepath.Join(dir, "raft")) && !strings.HasPrefix(path, filepath.Join(dir, "logs")) {
-			u.files++ // the number of log and Raft files has bounds of its own
+		in := func(dir string) bool { return strings.HasPrefix(path, filepath.Join(n.DataDir, ".ten", dir)) }
+		if !in("raft") && !in("logs") && !in("history") { // those have bounds of their own
+			u.files++
 		}
 		return unlessGone(err)
 	})
