@@ -284,7 +284,7 @@ func TestRenewals(t *testing.T) {
 	s := startSecured(t, 1, true, acmetest.Config{}, "")
 	s.order(nil)
 	s.awaitAll()
-	leaf := s.await("shop.test", nil)
+	leaf, service, instance := s.await("shop.test", nil), s.await("app.shop.test", nil), s.await("alice.app.shop.test", nil)
 	for _, c := range s.status().Certificates[1:] {
 		if left := c.NotAfter.Sub(c.RenewAt); left < 28*day || left > 40*day {
 			t.Errorf("%v is renewed %s before its end", c.Names, left)
@@ -303,6 +303,8 @@ func TestRenewals(t *testing.T) {
 	s.ahead.Add(int64(2 * time.Hour))
 	s.order(func(a *api.ACME) { a.Email = "new@example.com" })
 	leaf = s.await("shop.test", leaf)
+	s.await("app.shop.test", service) // an order that is still open would end after the clock has moved
+	s.await("alice.app.shop.test", instance)
 	pollStore(t, "three renewals", func() bool { return s.authority.Issued.Load() == 6 })
 
 	// The authority refuses, for two days.
