@@ -145,7 +145,7 @@ func testOptions(m *fake.Machine, dir string) Options {
 func testConfig(dir string) (*config.Config, error) {
 	anyPort := 0
 	cfg, err := config.Load(config.Options{
-		File: filepath.Join(dir, "tenement.toml"), Env: []string{"PATH=" + os.Getenv("PATH")},
+		File: filepath.Join(dir, "tenement.toml"), Env: []string{"PATH=" + os.Getenv("PATH"), "TENEMENT_FAST_LANE=" + os.Getenv("TENEMENT_FAST_LANE")},
 		Flags: config.Flags{DataDir: dir, Bind: "127.0.0.1", Port: &anyPort},
 	})
 	if err == nil { // a second node keeps its ports when it has an address of its own

@@ -80,7 +80,7 @@ func (p place) load() (*config.Config, error) {
 	if p.Join != "" {
 		flags.Join = []string{p.Join}
 	}
-	return config.Load(config.Options{File: file, Env: []string{"PATH=" + os.Getenv("PATH")}, Flags: flags})
+	return config.Load(config.Options{File: file, Env: []string{"PATH=" + os.Getenv("PATH"), "TENEMENT_FAST_LANE=" + os.Getenv("TENEMENT_FAST_LANE")}, Flags: flags})
 }
 
 // process is a node in a process of its own, which runs the test's binary.

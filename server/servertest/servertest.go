@@ -118,7 +118,7 @@ func load(file, dataDir string, cfg Config) (*config.Config, error) {
 		flags.SecretFile = filepath.Join(member.DataDir, ".ten", "secret")
 	}
 	return config.Load(config.Options{
-		File: file, Env: []string{"PATH=" + os.Getenv("PATH")},
+		File: file, Env: []string{"PATH=" + os.Getenv("PATH"), "TENEMENT_FAST_LANE=" + os.Getenv("TENEMENT_FAST_LANE")},
 		Flags: flags,
 	})
 }
