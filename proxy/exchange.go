@@ -172,11 +172,10 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 			return err
 		}
 		c.moved.Add(1)
-		for more := splices; more; {
-			if more, err = conn.Splice(c.lane); err != nil {
-				return fmt.Errorf("%w: %w", errClientGone, err)
+		if splices {
+			if err := c.splice(conn); err != nil {
+				return err
 			}
-			c.moved.Add(1)
 		}
 		if conn.Blocks() {
 			c.flush() // before waiting for more
@@ -184,6 +183,20 @@ func (c *call) respond(conn *upstream.Conn, resp *upstream.Response) error {
 	}
 	c.addTrailer(resp)
 	return nil
+}
+
+// splice has the kernel send the rest of the body, as far as that has arrived.
+func (c *call) splice(conn *upstream.Conn) error {
+	for {
+		moved, err := conn.Splice(c.lane)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errClientGone, err)
+		}
+		if !moved {
+			return nil
+		}
+		c.moved.Add(1)
+	}
 }
 
 // requireUpgrade names the protocols to which the client has to change. Upgrade is hop-by-hop, but a

@@ -131,14 +131,13 @@ func (c *Conn) Unread() (n int) {
 
 // Hold keeps what is written from now on, until the next Read or Flush sends it. That must be the end of
 // a turn. If the socket does not take it at once, sending may last until limit; zero is no limit. Hold
-// reports whether the Conn is engaged: otherwise it does nothing.
-func (c *Conn) Hold(limit time.Time) bool {
+// does nothing unless the Conn is engaged.
+func (c *Conn) Hold(limit time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.engaged && !c.holding {
 		c.holding, c.held, c.limit, c.unsent = true, c.held[:0], limit, true
 	}
-	return c.engaged
 }
 
 // Unsent reports whether none of what was last held has been sent.
