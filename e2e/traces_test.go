@@ -95,6 +95,41 @@ func (c *collector) trace(id string) map[string]span {
 	return out
 }
 
+// checkWakeTrace waits for the spans of a request that server a has passed on to a sleeper on server b.
+func checkWakeTrace(t *testing.T, c *collector, id, caller, a, b string) {
+	t.Helper()
+	parents := map[string]string{
+		a + "GET py": "", a + "pass on": a + "GET py", b + "GET py": a + "pass on", b + "wake": b + "GET py", b + "first byte": b + "GET py",
+		b + "queued": b + "wake", b + "starting": b + "wake", b + "ready": b + "wake", "/python": b + "first byte",
+	}
+	var got map[string]span
+	until(t, patience, func() error {
+		if got = c.trace(id); !slices.Equal(slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(parents))) {
+			return fmt.Errorf("the trace has %q", slices.Sorted(maps.Keys(got)))
+		}
+		return nil
+	})
+	got[""] = span{SpanID: caller}
+	for name, parent := range parents {
+		if s := got[name]; s.ParentSpanID != got[parent].SpanID || s.Start < got[parent].Start || s.End < s.Start || s.TraceState != "a=b" {
+			t.Errorf("%s is no child of %q: %+v", name, parent, s)
+		}
+	}
+	order := []string{"queued", "starting", "ready", "first byte"}
+	for i, name := range order[1:] {
+		if got[b+name].Start < got[b+order[i]].End {
+			t.Errorf("%s begins before %s has ended", name, order[i])
+		}
+	}
+	for key, want := range map[string]string{
+		"service.name": "edge", "team": "ops", "http.request.method": "GET", "url.path": "/page", "server.address": "a.py.localhost", "tenement.instance": "py:a",
+	} {
+		if have := got[a+"GET py"].attributes[key]; have != want {
+			t.Errorf("%s is %q, want %q", key, have, want)
+		}
+	}
+}
+
 func TestTraceThroughTwoServers(t *testing.T) {
 	t.Parallel()
 	need(t, "python3")
@@ -136,37 +171,7 @@ func TestTraceThroughTwoServers(t *testing.T) {
 	if body, err := io.ReadAll(res.Body); string(body) != "variables: []" {
 		t.Fatalf("got %q, %v", body, err)
 	}
-
-	parents := map[string]string{
-		a + "GET py": "", a + "pass on": a + "GET py", b + "GET py": a + "pass on", b + "wake": b + "GET py", b + "first byte": b + "GET py",
-		b + "queued": b + "wake", b + "starting": b + "wake", b + "ready": b + "wake", "/python": b + "first byte",
-	}
-	var got map[string]span
-	until(t, patience, func() error {
-		if got = c.trace(id); !slices.Equal(slices.Sorted(maps.Keys(got)), slices.Sorted(maps.Keys(parents))) {
-			return fmt.Errorf("the trace has %q", slices.Sorted(maps.Keys(got)))
-		}
-		return nil
-	})
-	got[""] = span{SpanID: caller}
-	for name, parent := range parents {
-		if s := got[name]; s.ParentSpanID != got[parent].SpanID || s.Start < got[parent].Start || s.End < s.Start || s.TraceState != "a=b" {
-			t.Errorf("%s is no child of %q: %+v", name, parent, s)
-		}
-	}
-	order := []string{"queued", "starting", "ready", "first byte"}
-	for i, name := range order[1:] {
-		if got[b+name].Start < got[b+order[i]].End {
-			t.Errorf("%s begins before %s has ended", name, order[i])
-		}
-	}
-	for key, want := range map[string]string{
-		"service.name": "edge", "team": "ops", "http.request.method": "GET", "url.path": "/page", "server.address": "a.py.localhost", "tenement.instance": "py:a",
-	} {
-		if have := got[a+"GET py"].attributes[key]; have != want {
-			t.Errorf("%s is %q, want %q", key, have, want)
-		}
-	}
+	checkWakeTrace(t, c, id, caller, a, b)
 
 	f.each(f.nodes, (*ten).interrupt)
 	srv.Close()

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -35,6 +36,10 @@ func TestHTTP2OnlyFromTheStart(t *testing.T) {
 func TestHalfClosedClientGetsALongAnswer(t *testing.T) {
 	const size, patience = 64 << 20, 10 * time.Millisecond
 	s, _ := start(t, listen(t), Config{patience: patience, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/silent" {
+			<-r.Context().Done()
+			return
+		}
 		w.Header().Set("Content-Length", strconv.Itoa(size))
 		for piece, left := make([]byte, 1<<20), size; left > 0 && r.Context().Err() == nil; left -= len(piece) {
 			_, _ = w.Write(piece)
@@ -47,7 +52,14 @@ func TestHalfClosedClientGetsALongAnswer(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = nc.(halfCloser).CloseWrite()
-	<-time.After(10 * patience) // the client is slow
+
+	// The client takes nothing until a later one has been asked whether it is there.
+	later := dialFrom(t, "127.0.0.1", s.address())
+	_, _ = io.WriteString(later, strings.Replace(request, "/", "/silent", 1))
+	_ = later.(halfCloser).CloseWrite()
+	if res, err := http.ReadResponse(bufio.NewReader(later), nil); err != nil || res.StatusCode != http.StatusContinue {
+		t.Fatalf("got %v, %v", res, err)
+	}
 	if n, err := io.Copy(io.Discard, res.Body); n != size {
 		t.Errorf("got %d bytes: %v", n, err)
 	}

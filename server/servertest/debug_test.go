@@ -41,19 +41,8 @@ func debugArchive(t *testing.T, n *servertest.Node) (files map[string]string, si
 	}
 }
 
-func TestDebugHoldsNoSecret(t *testing.T) {
-	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Bearer%20PLANTED-header")
-	var traced atomic.Bool
-	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // refuses, and repeats the secret
-		http.Error(w, r.URL.Path+" "+r.Header.Get("Authorization"), http.StatusUnauthorized)
-		traced.CompareAndSwap(false, strings.Contains(r.Header.Get("Authorization"), "PLANTED-header"))
-	}))
-	t.Cleanup(echo.Close)
-	ctx, dir := t.Context(), servertest.TempDir(t)
-	m := machine(t, func(driver.Spec) fake.Behaviour {
-		return fake.Behaviour{Output: "Error: PLANTED-output\n", ExitAfter: time.Millisecond, ExitCode: 3}
-	})
-	first := servertest.Start(t, servertest.Config{Name: "n1", Machine: m, TOML: `
+// plantedTOML has a secret wherever a file can have one. ECHO stands for a server that repeats them.
+const plantedTOML = `
 [service.app]
 command = "true --password PLANTED-argument"
 isolation = "process"
@@ -70,20 +59,19 @@ isolation = "process"
 [instances]
 app = ["one"]
 [traces]
-endpoint = "` + echo.URL + `"
+endpoint = "ECHO"
 ratio = 1
 [alert.hook]
 type = "webhook"
-url = "` + echo.URL + `/PLANTED-path?key=PLANTED-key"
+url = "ECHO/PLANTED-path?key=PLANTED-key"
 allow_private = true
 after = 0
-`})
-	if in := first.Wait(ref("one"), api.StateFailed); !strings.Contains(in.Observed.Reason, "PLANTED-output") {
-		t.Fatalf("the reason quotes no output: %s", in.Observed.Reason)
-	}
-	surely(first.HTTP.Do(surely(http.NewRequestWithContext(ctx, http.MethodGet, "http://one.app.localhost/", nil)))).Body.Close()
-	second := servertest.Start(t, servertest.Config{Name: "n2", Machine: m, Join: []*servertest.Node{first}})
-	c := second.Client
+`
+
+// plantSecrets does the same through the API.
+func plantSecrets(t *testing.T, n *servertest.Node, echo string) {
+	t.Helper()
+	ctx, c := t.Context(), n.Client
 	surely(c.ChangeSettings(ctx, ref("one"), api.SettingsChange{Env: map[string]string{"OWN": "PLANTED-own", "SEALED": "PLANTED-sealed"}, SecretEnv: []string{"SEALED"}}))
 	surely(c.PutRoute(ctx, &api.Route{
 		Name: "shop", Hosts: []string{"shop.test"}, Backends: []api.Backend{{Service: "app"}},
@@ -95,8 +83,46 @@ after = 0
 	}, nil))
 	surely(c.PutACME(ctx, &api.ACME{
 		Email: "ops@a.test", Directory: "https://" + nettest.Refusing(t), DNSProvider: "httpreq", SkipCheck: true,
-		Secrets: api.ACMESecrets{DNS: map[string]string{"HTTPREQ_ENDPOINT": echo.URL, "HTTPREQ_USERNAME": "u", "HTTPREQ_PASSWORD": "PLANTED-dns"}},
+		Secrets: api.ACMESecrets{DNS: map[string]string{"HTTPREQ_ENDPOINT": echo, "HTTPREQ_USERNAME": "u", "HTTPREQ_PASSWORD": "PLANTED-dns"}},
 	}, nil))
+}
+
+// checkContents checks that the archive still tells what it is for.
+func checkContents(t *testing.T, files map[string]string) {
+	t.Helper()
+	for name, want := range map[string]string{
+		"cluster/health.json": "ended with exit code 3", "cluster/history.json": "secret variable SEALED set", "cluster/services.json": `"PLAIN":"[hidden]"`,
+		"cluster/instances.json": `"OWN":"[hidden]"`, "cluster/routes.json": "shop.test", "cluster/backup.json": "backups", "cluster/cluster.json": `"version": "test"`,
+		"cluster/alerts-receivers.json": `"name":"ops"`,
+		"servers/n1/config.json":        `"node_name": "n1"`, "servers/n1/log.jsonl": "instance failed", "servers/n2/log.jsonl": "putRoute",
+		"servers/n1/metrics.txt": "tenement_cluster_unwell", "servers/n1/goroutines.txt": "raft", "servers/n1/machine.txt": "MemTotal",
+	} {
+		if !strings.Contains(files[name], want) {
+			t.Errorf("%s lacks %q:\n%.1000s", name, want, files[name])
+		}
+	}
+}
+
+func TestDebugHoldsNoSecret(t *testing.T) {
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "Authorization=Bearer%20PLANTED-header")
+	var traced atomic.Bool
+	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // refuses, and repeats the secret
+		http.Error(w, r.URL.Path+" "+r.Header.Get("Authorization"), http.StatusUnauthorized)
+		traced.CompareAndSwap(false, strings.Contains(r.Header.Get("Authorization"), "PLANTED-header"))
+	}))
+	t.Cleanup(echo.Close)
+	ctx, dir := t.Context(), servertest.TempDir(t)
+	m := machine(t, func(driver.Spec) fake.Behaviour {
+		return fake.Behaviour{Output: "Error: PLANTED-output\n", ExitAfter: time.Millisecond, ExitCode: 3}
+	})
+	first := servertest.Start(t, servertest.Config{Name: "n1", Machine: m, TOML: strings.ReplaceAll(plantedTOML, "ECHO", echo.URL)})
+	if in := first.Wait(ref("one"), api.StateFailed); !strings.Contains(in.Observed.Reason, "PLANTED-output") {
+		t.Fatalf("the reason quotes no output: %s", in.Observed.Reason)
+	}
+	surely(first.HTTP.Do(surely(http.NewRequestWithContext(ctx, http.MethodGet, "http://one.app.localhost/", nil)))).Body.Close()
+	second := servertest.Start(t, servertest.Config{Name: "n2", Machine: m, Join: []*servertest.Node{first}})
+	c := second.Client
+	plantSecrets(t, second, echo.URL)
 	awaitAlerts(t, "the collector and both receivers have refused", func() bool {
 		return traced.Load() && !slices.ContainsFunc(surely(c.Receivers(ctx)), func(r *api.Receiver) bool { return r.Status.Problem == "" })
 	})
@@ -122,17 +148,7 @@ after = 0
 			t.Errorf("the README does not list %s", name)
 		}
 	}
-	for name, want := range map[string]string{
-		"cluster/health.json": "ended with exit code 3", "cluster/history.json": "secret variable SEALED set", "cluster/services.json": `"PLAIN":"[hidden]"`,
-		"cluster/instances.json": `"OWN":"[hidden]"`, "cluster/routes.json": "shop.test", "cluster/backup.json": "backups", "cluster/cluster.json": `"version": "test"`,
-		"cluster/alerts-receivers.json": `"name":"ops"`,
-		"servers/n1/config.json":        `"node_name": "n1"`, "servers/n1/log.jsonl": "instance failed", "servers/n2/log.jsonl": "putRoute",
-		"servers/n1/metrics.txt": "tenement_cluster_unwell", "servers/n1/goroutines.txt": "raft", "servers/n1/machine.txt": "MemTotal",
-	} {
-		if !strings.Contains(files[name], want) {
-			t.Errorf("%s lacks %q:\n%.1000s", name, want, files[name])
-		}
-	}
+	checkContents(t, files)
 	if len(silent) > 0 || strings.Contains(files["README.txt"], "not included") {
 		t.Errorf("silent %v, and\n%s", silent, files["README.txt"])
 	}
