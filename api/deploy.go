@@ -19,14 +19,16 @@ func (s *Service) Program() uint64 { return cmp.Or(s.ProgramRevision, s.Revision
 // RunBundle returns the digest of the files that its programs run from; "" if the service has no
 // bundle or is [Service.Unbuilt].
 func (s *Service) RunBundle() string {
-	if s.Build != "" {
+	if s.Build != "" || s.Image != "" {
 		return s.Built
 	}
 	return s.Bundle
 }
 
-// Unbuilt reports whether its bundle has to be built before a program can start.
-func (s *Service) Unbuilt() bool { return s.Bundle != "" && s.Build != "" && s.Built == "" }
+// Unbuilt reports whether its bundle has to be built, or its image pulled, before a program can start.
+func (s *Service) Unbuilt() bool {
+	return (s.Bundle != "" && s.Build != "" || s.Image != "") && s.Built == ""
+}
 
 func (s *Service) validateDeploy(c *fieldChecks) {
 	checkBundleOrNone(c, s.Bundle)
@@ -114,6 +116,8 @@ type ServiceChange struct {
 	Service *Service `json:"service,omitempty"`
 	// Bundle is the digest of a pushed bundle, or [BundleNone]; empty keeps the service's.
 	Bundle string `json:"bundle,omitempty"`
+	// Image replaces the service's image; empty keeps it.
+	Image string `json:"image,omitempty"`
 	// Env sets variables, and Unset removes them. Both outlast later declarations by a tenement.toml,
 	// until that file changes the variable itself.
 	Env   map[string]string `json:"env,omitempty"`

@@ -48,13 +48,23 @@ type Network string
 const (
 	NetworkHost Network = "host" // the node's: it connects and listens like any program of the node
 	NetworkNone Network = "none" // only a loopback of its own: others reach it through its unix socket
+	// NetworkPrivate has a loopback and ports of its own, and a way to the internet. Only ten reaches the program.
+	NetworkPrivate Network = "private"
 )
 
 // Networks lists every network.
-func Networks() []Network { return []Network{NetworkHost, NetworkNone} }
+func Networks() []Network { return []Network{NetworkHost, NetworkNone, NetworkPrivate} }
 
 // NetworkOrHost returns the service's network or its default.
 func (s *Service) NetworkOrHost() Network { return cmp.Or(s.Network, NetworkHost) }
+
+// NodePort returns the port of the node that each of its instances takes; 0 for none.
+func (s *Service) NodePort() int {
+	if s.Network == NetworkPrivate {
+		return 0
+	}
+	return s.Port
+}
 
 // Mount makes a path of the node visible to a program that has a root directory of its
 // own: "SOURCE[:TARGET][:ro|:rw]". Target defaults to the same path, and ro is the default.
@@ -122,7 +132,7 @@ func (s *Service) validateIsolation(c *fieldChecks) {
 		check(c, ok, "mounts", m, "SOURCE[:TARGET][:ro|:rw], both absolute paths other than /")
 	}
 	check(c, slices.Contains(Networks(), s.NetworkOrHost()), "network", s.Network, oneOf[Network](Networks()))
-	check(c, s.NetworkOrHost() == NetworkHost || !slices.Contains(s.Levels(), IsolationProcess), "network", s.Network,
+	check(c, s.NetworkOrHost() == NetworkHost || s.Image != "" || !slices.Contains(s.Levels(), IsolationProcess), "network", s.Network,
 		`"host" where isolation may be "process"`)
 }
 
@@ -135,7 +145,11 @@ func (s *Service) validateWritable(c *fieldChecks) {
 		return
 	}
 	for i, p := range s.Writable {
-		below := fs.ValidPath(p) && p != "." && !hasNUL(p)
+		rel := p
+		if s.Image != "" {
+			rel = strings.TrimPrefix(p, "/")
+		}
+		below := fs.ValidPath(rel) && rel != "." && !hasNUL(p)
 		check(c, below, "writable", p, `folders below the working directory, such as "media" or "var/db", without ".", ".." or a slash at either end`)
 		overlaps := func(o string) bool { return strings.HasPrefix(p+"/", o+"/") || strings.HasPrefix(o, p+"/") }
 		check(c, !below || !slices.ContainsFunc(s.Writable[:i], overlaps), "writable", p, "each folder once, and none inside another")

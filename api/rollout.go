@@ -100,7 +100,7 @@ func (s *Service) Halted() string {
 	}
 	again, rest := "Correct the service and apply it again", fmt.Sprintf("All others keep revision %d", r.Promoted)
 	switch {
-	case s.Bundle != "":
+	case s.HasBundle():
 		again, rest = "Correct it and deploy again", "All others keep their revision"
 	case s.Source == SourceFile:
 		again = "Correct it in tenement.toml and run 'ten reload'"
@@ -108,7 +108,7 @@ func (s *Service) Halted() string {
 	switch {
 	case r.Promoted == r.Revision:
 		rest = "No instance of it works"
-	case r.Updated > 0 || s.Bundle != "":
+	case r.Updated > 0 || s.HasBundle():
 		again += fmt.Sprintf("; 'ten rollout %s resume' tries once more, 'ten rollout %[1]s abort' takes all instances back", s.Name)
 	default:
 		again += "; the former settings undo the change"
@@ -139,7 +139,8 @@ func (s *Service) WithProgramOf(o *Service) *Service {
 	c.Kernel, c.Rootfs, c.Memory, c.VCPUs, c.VsockPort = o.Kernel, o.Rootfs, o.Memory, o.VCPUs, o.VsockPort
 	c.Port, c.Writable, c.Health = o.Port, o.Writable, o.Health
 	c.Bundle, c.Build, c.Built, c.Migrate, c.ProgramRevision = o.Bundle, o.Build, o.Built, o.Migrate, o.ProgramRevision
-	if s.Bundle != o.Bundle {
+	c.Image, c.User, c.WritableRoot, c.HealthCommand, c.StopSignal = o.Image, o.User, o.WritableRoot, o.HealthCommand, o.StopSignal
+	if s.Bundle != o.Bundle || s.Image != o.Image {
 		c.Jobs = o.Jobs
 	}
 	return &c
@@ -149,6 +150,6 @@ func (s *Service) WithProgramOf(o *Service) *Service {
 // other restarts nothing.
 func (s *Service) SameProgram(o *Service) bool {
 	c := s.WithProgramOf(o)
-	c.SecretEnv, c.Health, c.Migrate = s.SecretEnv, s.Health, s.Migrate
+	c.SecretEnv, c.Health, c.Migrate, c.HealthCommand, c.StopSignal = s.SecretEnv, s.Health, s.Migrate, s.HealthCommand, s.StopSignal
 	return c.Equal(s)
 }

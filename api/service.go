@@ -71,9 +71,17 @@ type Service struct {
 	// Bundle is the digest of the files that its programs run from. A write without it keeps the
 	// stored one; [BundleNone] removes it.
 	Bundle string `json:"bundle,omitempty"`
+	// Image names the container image that its programs run from, in place of a Bundle. Command then
+	// replaces the image's entrypoint and command, and Args without Command replace its command.
+	Image string `json:"image,omitempty"`
+	// User is the user of the image as which its programs run: NAME or UID, and an optional :GROUP.
+	User string `json:"user,omitempty"`
+	// WritableRoot lets a program change the files of its image. The changes count towards the quota,
+	// and go with the instance or the image.
+	WritableRoot bool `json:"writable_root,omitempty"`
 	// Build is a shell line that one server runs in the bundle before any program starts from it.
 	Build string `json:"build,omitempty"`
-	// Built is the digest of the files that Build has left. The cluster sets it.
+	// Built is the digest of the files that Build has left, or that were pulled for Image. The cluster sets it.
 	Built string `json:"built,omitempty"`
 	// Migrate is a shell line that adapts an instance's data before a new revision starts on them.
 	Migrate string `json:"migrate,omitempty"`
@@ -85,8 +93,14 @@ type Service struct {
 	// PORT; empty means {data_dir}'s own socket path, see SOCKET_PATH.
 	Socket string `json:"socket,omitempty"`
 	// Port is the TCP port that its programs get as PORT; 0 gives each start a free one. A node
-	// holds at most one instance with that port, of whichever service.
+	// holds at most one instance with that port, of whichever service, but for those on a private network.
 	Port int `json:"port,omitempty"`
+	// Listen is a port on which every server accepts TCP connections for its instances; 0 for none.
+	Listen int `json:"listen,omitempty"`
+	// Allow says which instances may call its instances by their internal names; empty takes the default.
+	Allow []Callers `json:"allow,omitempty"`
+	// HealthCommand is a shell line whose exit code 0 means healthy, or [HealthNone].
+	HealthCommand string `json:"health_command,omitempty"`
 	// Health is the HTTP path whose 200 means healthy; empty checks that it accepts connections.
 	Health         string    `json:"health,omitempty"`
 	HealthInterval Duration  `json:"health_interval"`
@@ -99,16 +113,18 @@ type Service struct {
 	// Mounts are further paths of the node that its programs see. At the level process they see all.
 	Mounts []Mount `json:"mounts,omitempty"`
 	// Writable names the folders below the working directory that hold data. Each instance has its
-	// own in its data directory, filled once from the working directory.
+	// own in its data directory, filled once from the working directory. With an image they may be absolute.
 	Writable []string `json:"writable,omitempty"`
-	// Network is the network that its programs are on; empty means host.
+	// Network is the network that its programs are on; empty means host. With an image, SetDefaults makes it private.
 	Network Network `json:"network,omitempty"`
 	// IdleTimeout puts an instance to sleep after that long without an open request; 0 never.
 	IdleTimeout    Duration `json:"idle_timeout"`
 	StartupTimeout Duration `json:"startup_timeout"`
 	// RequestTimeout bounds the time to the first byte of a response.
 	RequestTimeout Duration `json:"request_timeout"`
-	// StopTimeout is the grace between SIGTERM and SIGKILL.
+	// StopSignal asks a program to end; empty means that of its image, or SIGTERM.
+	StopSignal string `json:"stop_signal,omitempty"`
+	// StopTimeout is the grace between StopSignal and SIGKILL.
 	StopTimeout Duration      `json:"stop_timeout"`
 	Restart     RestartPolicy `json:"restart"`
 	// MaxRestarts is how many restarts are allowed within RestartWindow. After one more the
@@ -178,6 +194,7 @@ func (s *Service) SetDefaults() {
 		}
 	}
 	s.SecretEnv = slices.Compact(slices.Sorted(slices.Values(s.SecretEnv))) // a new list: the caller keeps its own
+	s.setImageDefaults()
 	setDefault(&s.Isolation, DefaultIsolation)
 	setDefault(&s.HealthInterval, DefaultHealthInterval)
 	setDefault(&s.StartupTimeout, DefaultStartupTimeout)
@@ -214,7 +231,10 @@ func (s *Service) SetDefaults() {
 	if len(s.Jobs) == 0 {
 		s.Jobs = nil
 	}
-	if s.Network == NetworkHost {
+	if len(s.Allow) == 0 {
+		s.Allow = nil
+	}
+	if s.Network == NetworkHost && s.Image == "" {
 		s.Network = ""
 	}
 	if s.StoragePersist == nil {
@@ -243,7 +263,7 @@ func (s *Service) Validate() error {
 	var c fieldChecks
 	c.name("name", s.Name)
 	check(&c, !ReservedName(s.Name), "name", s.Name, "a name that ten does not use itself in its data directory")
-	check(&c, s.Command != "" && s.Args != nil, "command", s.Command, "a program and its arguments, quotes balanced")
+	check(&c, s.Command != "" && s.Args != nil || s.Command == "" && s.Image != "", "command", s.Command, "a program and its arguments, quotes balanced")
 	check(&c, !hasNUL(s.Command), "command", s.Command, "text without NUL bytes")
 	check(&c, !slices.ContainsFunc(s.Args, hasNUL), "args", s.Args, "text without NUL bytes")
 	for _, k := range slices.Sorted(maps.Keys(s.Env)) {
@@ -258,6 +278,8 @@ func (s *Service) Validate() error {
 	check(&c, !hasNUL(s.Socket), "socket", s.Socket, "a path without NUL bytes")
 	check(&c, validHealth(s.Health), "health", s.Health, "an HTTP path that starts with /")
 	check(&c, validHealth(s.Metrics), "metrics", s.Metrics, "an HTTP path that starts with /, such as /metrics")
+	s.validateImage(&c)
+	s.validateCalls(&c)
 	s.validateIsolation(&c)
 	s.validateWritable(&c)
 	s.validatePort(&c)
@@ -325,12 +347,12 @@ func (s *Service) Equal(o *Service) bool {
 	if !slices.Equal(s.Levels(), o.Levels()) || !slices.Equal(s.Mounts, o.Mounts) || s.NetworkOrHost() != o.NetworkOrHost() {
 		return false
 	}
-	if !s.RolloutRules.Equal(o.RolloutRules) || !maps.Equal(s.Jobs, o.Jobs) {
+	if !s.RolloutRules.Equal(o.RolloutRules) || !maps.Equal(s.Jobs, o.Jobs) || !slices.Equal(s.Allow, o.Allow) {
 		return false
 	}
 	a, b := *s, *o
 	a.Built, b.Built, a.ProgramRevision, b.ProgramRevision = "", "", 0, 0
-	a.RolloutRules, b.RolloutRules, a.Jobs, b.Jobs = nil, nil, nil, nil
+	a.RolloutRules, b.RolloutRules, a.Jobs, b.Jobs, a.Allow, b.Allow = nil, nil, nil, nil, nil, nil
 	a.Revision, b.Revision = 0, 0
 	a.CreatedAt, b.CreatedAt = time.Time{}, time.Time{}
 	a.UpdatedAt, b.UpdatedAt = time.Time{}, time.Time{}
@@ -347,7 +369,7 @@ func (s *Service) Clone() *Service {
 	c := *s
 	c.Args = slices.Clone(s.Args)
 	c.Env = maps.Clone(s.Env)
-	c.Writable = slices.Clone(s.Writable)
+	c.Writable, c.Allow = slices.Clone(s.Writable), slices.Clone(s.Allow)
 	c.SecretEnv = slices.Clone(s.SecretEnv)
 	c.IsolationFallbacks, c.Mounts = slices.Clone(s.IsolationFallbacks), slices.Clone(s.Mounts)
 	c.StoragePersist, c.Rollout = copied(s.StoragePersist), copied(s.Rollout)

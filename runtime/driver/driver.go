@@ -80,6 +80,10 @@ type Spec struct {
 	Root string
 	// Network is the network that it is on; empty is the node's.
 	Network api.Network
+	// Net is the network namespace that it joins on a private network. It stays the caller's to close.
+	Net *os.File
+	// Hosts and Resolver are the texts of its /etc/hosts and /etc/resolv.conf; empty: the node's.
+	Hosts, Resolver string
 	// Memory bounds what it keeps in memory file systems; 0 is a default.
 	Memory api.Size
 }

@@ -1,0 +1,57 @@
+package api
+
+import (
+	"slices"
+	"strings"
+	"time"
+)
+
+// DefaultImageStartupTimeout is the StartupTimeout of a service with an image. The first start of
+// an image often creates a database.
+const DefaultImageStartupTimeout = Duration(time.Minute)
+
+// HealthNone as HealthCommand turns off the health check of an image.
+const HealthNone = "none"
+
+// HasBundle reports whether the service's programs run from files that the cluster stores: a pushed
+// directory or an image.
+func (s *Service) HasBundle() bool { return s.Bundle != "" || s.Image != "" }
+
+// StopSignals lists the signals that may ask a program to end.
+func StopSignals() []string {
+	return []string{"SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGPWR", "SIGKILL"}
+}
+
+func (s *Service) setImageDefaults() {
+	if s.StopSignal != "" {
+		s.StopSignal = "SIG" + strings.TrimPrefix(strings.ToUpper(s.StopSignal), "SIG")
+	}
+	if s.Image != "" {
+		setDefault(&s.Network, NetworkPrivate)
+		setDefault(&s.StartupTimeout, DefaultImageStartupTimeout)
+	}
+}
+
+func (s *Service) validateImage(c *fieldChecks) {
+	plain := func(text string) bool {
+		return len(text) <= 512 && !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f })
+	}
+	check(c, s.StopSignal == "" || slices.Contains(StopSignals(), s.StopSignal), "stop_signal", s.StopSignal, oneOf[string](StopSignals()))
+	check(c, !hasNUL(s.HealthCommand), "health_command", s.HealthCommand, "text without NUL bytes")
+	check(c, s.Health == "" || s.HealthCommand == "" || s.HealthCommand == HealthNone, "health_command", s.HealthCommand, "either health or health_command")
+	if s.Image == "" {
+		check(c, s.User == "", "user", s.User, "no user without an image: each instance has a user of its own")
+		check(c, !s.WritableRoot, "writable_root", s.WritableRoot, "false without an image: writable names the folders that hold data")
+		return
+	}
+	if name, _, _ := strings.Cut(s.Image, "@sha256:"); strings.Contains(name, "@") { // it may hold a password
+		check(c, false, "image", "(hidden)", "a name without user and password: 'ten registry login' stores those")
+	} else {
+		check(c, plain(s.Image) && !strings.Contains(s.Image, "://"), "image", s.Image, `a name such as "nginx:1.27" or "registry.example.com/acme/shop:1.4"`)
+	}
+	check(c, plain(s.User) && strings.Count(s.User, ":") <= 1, "user", s.User, `a user of the image, such as "www-data", "1000" or "1000:1000"`)
+	check(c, s.Bundle == "" || s.Bundle == BundleNone, "bundle", s.Bundle, "no bundle with an image")
+	check(c, s.Build == "", "build", s.Build, "no build with an image")
+	check(c, s.Rootfs == "", "rootfs", s.Rootfs, "no rootfs with an image")
+	check(c, !slices.Contains(s.Levels(), IsolationProcess), "isolation", IsolationProcess, `"namespace" or "sandbox" with an image, which needs a root directory of its own`)
+}
