@@ -23,8 +23,8 @@ func StopSignals() []string {
 }
 
 func (s *Service) setImageDefaults() {
-	if s.StopSignal != "" {
-		s.StopSignal = "SIG" + strings.TrimPrefix(strings.ToUpper(s.StopSignal), "SIG")
+	if name := "SIG" + strings.TrimPrefix(strings.ToUpper(s.StopSignal), "SIG"); slices.Contains(StopSignals(), name) {
+		s.StopSignal = name
 	}
 	if s.Image != "" {
 		setDefault(&s.Network, NetworkPrivate)

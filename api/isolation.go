@@ -144,13 +144,17 @@ func (s *Service) validateWritable(c *fieldChecks) {
 		check(c, false, "writable", len(s.Writable), fmt.Sprintf("at most %d folders", maxWritable))
 		return
 	}
+	want := `folders below the working directory, such as "media" or "var/db", without ".", ".." or a slash at either end`
+	if s.Image != "" {
+		want = `folders of the image, such as "/var/lib/db" or "media", without ".", ".." or a slash at the end`
+	}
 	for i, p := range s.Writable {
 		rel := p
 		if s.Image != "" {
 			rel = strings.TrimPrefix(p, "/")
 		}
 		below := fs.ValidPath(rel) && rel != "." && !hasNUL(p)
-		check(c, below, "writable", p, `folders below the working directory, such as "media" or "var/db", without ".", ".." or a slash at either end`)
+		check(c, below, "writable", p, want)
 		overlaps := func(o string) bool { return strings.HasPrefix(p+"/", o+"/") || strings.HasPrefix(o, p+"/") }
 		check(c, !below || !slices.ContainsFunc(s.Writable[:i], overlaps), "writable", p, "each folder once, and none inside another")
 	}

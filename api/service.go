@@ -347,6 +347,9 @@ func (s *Service) Equal(o *Service) bool {
 	if !slices.Equal(s.Levels(), o.Levels()) || !slices.Equal(s.Mounts, o.Mounts) || s.NetworkOrHost() != o.NetworkOrHost() {
 		return false
 	}
+	if s.Image != "" && s.Command == "" && (s.Args == nil) != (o.Args == nil) { // null keeps the image's command, [] drops it
+		return false
+	}
 	if !s.RolloutRules.Equal(o.RolloutRules) || !maps.Equal(s.Jobs, o.Jobs) || !slices.Equal(s.Allow, o.Allow) {
 		return false
 	}
@@ -413,14 +416,14 @@ func (s *Service) Disconnect() OnDisconnect { return cmp.Or(s.OnDisconnect, Disc
 func (s *Service) Persist() bool { return s.StoragePersist == nil || *s.StoragePersist }
 
 // Expand replaces the placeholders {name} {id} {data_dir} {port} {socket} in text.
-// It leaves all other braces.
+// It leaves all other braces. {brace} becomes "{", so "{brace}id}" is the text "{id}".
 func Expand(text string, ref Ref, dataDir string, port int, socket string) string {
 	if !strings.Contains(text, "{") {
 		return text
 	}
 	return strings.NewReplacer(
 		"{name}", ref.Service, "{id}", ref.ID, "{data_dir}", dataDir,
-		"{port}", strconv.Itoa(port), "{socket}", socket,
+		"{port}", strconv.Itoa(port), "{socket}", socket, "{brace}", "{",
 	).Replace(text)
 }
 

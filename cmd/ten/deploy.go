@@ -226,12 +226,10 @@ func (d *deployment) services(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	digest, err := d.digest(ctx)
-	if err != nil {
+	if err := d.giveBundle(ctx, targets); err != nil {
 		return err
 	}
 	for i, t := range targets {
-		t.change.Bundle = digest
 		if err := d.roll(ctx, t); err != nil {
 			for _, rest := range targets[i+1:] {
 				d.tell("note", "service "+rest.name+" was not deployed")

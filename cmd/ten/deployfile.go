@@ -81,6 +81,26 @@ func (d *deployment) declared(name string) (targets []*deployTarget, _ error) {
 	return targets, nil
 }
 
+// giveBundle names the bundle in each change. Nothing is pushed if all services run from images.
+func (d *deployment) giveBundle(ctx context.Context, targets []*deployTarget) (err error) {
+	digest := ""
+	for _, t := range targets {
+		if t.change.Image != "" || t.change.Service != nil && t.change.Service.Image != "" {
+			if t.stored != nil && t.stored.Bundle != "" {
+				t.change.Bundle = api.BundleNone
+			}
+			continue
+		}
+		if digest == "" {
+			if digest, err = d.digest(ctx); err != nil {
+				return err
+			}
+		}
+		t.change.Bundle = digest
+	}
+	return nil
+}
+
 // undeclared returns the service for a directory that declares none. A command typed in the wrong
 // directory must not send that directory.
 func (d *deployment) undeclared(name string) (string, error) {
@@ -125,6 +145,8 @@ func (d *deployment) compare(ctx context.Context, t *deployTarget) (err error) {
 		return err
 	case isNew || t.stored.Source != api.SourceFile:
 		return d.completeSecrets(ctx, t)
+	case declared.Image != "":
+		t.change.Image = declared.Image
 	case declared.Workdir != "" && declared.Workdir != t.stored.Workdir:
 		return &hintError{
 			err:  api.Errorf(api.CodeConflict, "a server's tenement.toml declares service %s, so the bundle replaces its workdir", t.name),

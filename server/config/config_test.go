@@ -247,6 +247,10 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	const replicated = "[service.a]\ncommand = 'true'\nstorage_replicas = 2\nstorage_replicate_every = 60\n"
 	r, _ := load(t, replicated) // the full file keeps no data
 	to.StorageReplicas, to.StorageReplicateEvery = r.Services[0].StorageReplicas, r.Services[0].StorageReplicateEvery
+	i, _ := load(t, imaged) // an image excludes a bundle and a rootfs
+	from = i.Services[0]
+	to.Image, to.User, to.WritableRoot, to.StopSignal = from.Image, from.User, from.WritableRoot, from.StopSignal
+	to.HealthCommand, to.Listen, to.Allow = from.HealthCommand, from.Listen, from.Allow
 	c.InstanceSettings, c.MetricsPublic = d.InstanceSettings, d.MetricsPublic
 	b, _ := load(t, backedUp)
 	c.Backup = b.Backup
@@ -290,7 +294,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 		}
 	}
 	for _, k := range names(serviceKeys) {
-		if !strings.Contains(full+deployed+replicated, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
+		if !strings.Contains(full+deployed+replicated+imaged, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
 			t.Errorf("the full file lacks service.NAME.%s", k)
 		}
 	}
@@ -301,6 +305,7 @@ func TestRenderRoundTrip(t *testing.T) {
 		"empty":    "",
 		"full":     full,
 		"deployed": deployed,
+		"image":    imaged,
 		"backup":   backedUp,
 		"traces":   traced,
 		"alert":    alerted,

@@ -106,7 +106,7 @@ func serviceTable() string {
 	for _, k := range serviceKeys {
 		def := code(shownDefault(k.get(&s)))
 		if k.name == "command" {
-			def = "required"
+			def = "required without `image`"
 		}
 		row(&b, code(k.name), def, k.doc, k.want)
 	}

@@ -65,7 +65,7 @@ defualt = "a"
 		`FILE:4: settings.prot: got an unknown key (did you mean "port"?), want a key such as port, proxy_protocol or bind`,
 		`FILE:5: settings.zzz: got an unknown key, want a key such as tls, bind or port`,
 		`FILE:7: settings.tls.acme_mail: got an unknown key (did you mean "acme_email"?), want a key such as acme_email, acme_ca_file or domain`,
-		`FILE:9: service.a.comand: got an unknown key (did you mean "command"?), want a key such as command, build or env`,
+		`FILE:9: service.a.comand: got an unknown key (did you mean "command"?), want a key such as command, image or build`,
 		`FILE:12: routing.defualt: got an unknown key (did you mean "default"?), want one of default, path, subdomain`,
 	}},
 	{"TLS port", `
@@ -194,7 +194,7 @@ command = "app 'open"
 [service.l]
 command = "app\u0000"
 `, []string{
-		`FILE:2: service.a: got no command, want a program and its arguments`,
+		`FILE:2: service.a: got no command, want a program and its arguments, or an image`,
 		`FILE:3: service.a.health: got "x", want an HTTP path that starts with /`,
 		`FILE:5: service.b.command: got "", want a program and its arguments, quotes balanced`,
 		`FILE:7: service.c.command: got "app 'open", want a program and its arguments, quotes balanced`,
@@ -331,7 +331,7 @@ e = ["x", "y"]
 		`FILE:10: service.c.socket: got "/run/{name}.sock" for 2 instances, want a socket for each instance (put {id} into it)`,
 	}},
 	{"CRLF and inline", "[service.a]\r\ncommand = \"app\"\r\n\r\nidle = 5\r\n", []string{
-		`FILE:4: service.a.idle: got an unknown key, want a key such as idle_timeout, bundle or args`,
+		`FILE:4: service.a.idle: got an unknown key, want a key such as idle_timeout, bundle or image`,
 	}},
 }
 

@@ -89,11 +89,13 @@ var settingKeys = append([]key[Config]{
 
 // serviceKeys are the keys of [service.NAME].
 var serviceKeys = []key[api.Service]{
-	word("command", "the program, split as a shell splits words when args is absent",
+	text("image", "container image that it runs from, such as \"nginx:1.27\"", func(s *api.Service) *string { return &s.Image }),
+	word("command", "the program, split as a shell splits words when args is absent; it replaces an image's entrypoint and command",
 		func(s *api.Service) *string { return &s.Command }).wants("a program and its arguments, quotes balanced"),
-	list("args", "its arguments", func(s *api.Service) *[]string { return &s.Args }),
-	text("workdir", "working directory, relative to this file; the default is this file's directory",
+	arguments("args", "its arguments; without command they replace an image's command, and its entrypoint stays"),
+	text("workdir", "working directory, relative to this file; the default is this file's directory; with an image, a path in the image",
 		func(s *api.Service) *string { return &s.Workdir }),
+	text("user", "user of the image as which it runs: NAME or UID, and an optional :GROUP", func(s *api.Service) *string { return &s.User }),
 	table("env", "environment; {name} {id} {data_dir} {port} {socket} are replaced",
 		func(s *api.Service) *map[string]string { return &s.Env }),
 	list("secret_env", "names in env whose values only the programs see; the API's answers and Terraform's state leave them out",
@@ -104,21 +106,26 @@ var serviceKeys = []key[api.Service]{
 	text("migrate", "shell line that adapts an instance's data before a new revision starts on them", func(s *api.Service) *string { return &s.Migrate }),
 	text("socket", "unix socket that the program listens on instead of $PORT, relative to the instance's data",
 		func(s *api.Service) *string { return &s.Socket }),
-	count("port", "a fixed $PORT, for a program whose clients connect to it directly; a server then holds one instance; 0: a free port at each start", 0, 65535,
+	count("port", "a fixed $PORT, for a program whose clients connect to it directly; a server then holds one instance, but any number on private networks; 0: a free port at each start, or the image's", 0, 65535,
 		func(s *api.Service) *int { return &s.Port }),
+	count("listen", "port on which every server accepts TCP connections for it; 0: none", 0, 65535, func(s *api.Service) *int { return &s.Listen }),
+	list("allow", `instances that may call it by its internal name, such as "shop:*", "shop:alice" or "*:{id}"; "none": nobody`, func(s *api.Service) *[]api.Callers { return &s.Allow }),
 	text("health", "HTTP path whose 200 means healthy", func(s *api.Service) *string { return &s.Health }),
+	text("health_command", `shell line whose exit code 0 means healthy; "none" turns off an image's check`, func(s *api.Service) *string { return &s.HealthCommand }),
 	seconds("health_interval", "seconds between health checks", time.Millisecond, func(s *api.Service) *api.Duration { return &s.HealthInterval }),
 	text("metrics", "HTTP path of the program's metrics for Prometheus; the server exports them with its own", func(s *api.Service) *string { return &s.Metrics }),
 	isolation("isolation", "how it is set apart, or a list of levels of which the first that works is used; 'ten doctor' shows what does"),
 	list("mounts", "further paths that it sees, as SOURCE[:TARGET][:ro|:rw], both absolute; ro: to read only", func(s *api.Service) *[]api.Mount { return &s.Mounts }),
-	list("writable", "folders below workdir that hold data; each instance gets its own in its data directory, filled once from workdir",
+	list("writable", "folders below workdir that hold data; each instance gets its own in its data directory, filled once from workdir; with an image, also absolute paths",
 		func(s *api.Service) *[]string { return &s.Writable }),
-	network("network", "the node's, or none: then it is reached through $SOCKET_PATH only"),
+	truth("writable_root", "it may change the files of its image; the changes go with the instance or the image", func(s *api.Service) *bool { return &s.WritableRoot }),
+	network("network", "host: the node's; private: ports of its own, the default with an image; none: it is reached through $SOCKET_PATH only"),
 	seconds("idle_timeout", "sleep after that many seconds without a request; 0: never", 0,
 		func(s *api.Service) *api.Duration { return &s.IdleTimeout }),
-	seconds("startup_timeout", "seconds that the program may take until it accepts connections", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StartupTimeout }),
+	seconds("startup_timeout", "seconds that the program may take until it accepts connections; with an image the default is 60", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StartupTimeout }),
 	seconds("request_timeout", "seconds to the first byte of an answer", time.Millisecond, func(s *api.Service) *api.Duration { return &s.RequestTimeout }),
-	seconds("stop_timeout", "seconds between SIGTERM and SIGKILL", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StopTimeout }),
+	text("stop_signal", "signal that asks it to end; the default is the image's, or SIGTERM", func(s *api.Service) *string { return &s.StopSignal }).wants(oneOf(api.StopSignals())),
+	seconds("stop_timeout", "seconds between that signal and SIGKILL", time.Millisecond, func(s *api.Service) *api.Duration { return &s.StopTimeout }),
 	word("restart", "when it is started again", func(s *api.Service) *api.RestartPolicy { return &s.Restart }).
 		wants(oneOf(api.RestartPolicies())),
 	restarts("max_restarts", "as in [settings]", func(s *api.Service) *int { return &s.MaxRestarts }),
@@ -224,6 +231,19 @@ func isolation(name, doc string) key[api.Service] {
 			return levels.get(&all)
 		},
 	}
+}
+
+// arguments is a list that is left out while it is null: an empty one drops the command of an image.
+func arguments(name, doc string) key[api.Service] {
+	k := list(name, doc, func(s *api.Service) *[]string { return &s.Args })
+	get := k.get
+	k.get = func(s *api.Service) any {
+		if s.Args == nil {
+			return nil
+		}
+		return get(s)
+	}
+	return k
 }
 
 func network(name, doc string) key[api.Service] {

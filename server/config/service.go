@@ -42,12 +42,12 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 	given := make(map[string]bool)
 	before := len(l.problems)
 	readTable(l, at, "", values, serviceKeys, s, func(name string) { given[name] = true })
-	if _, ok := values["command"]; !ok {
+	if _, ok := values["command"]; !ok && s.Image == "" {
 		misspelt := slices.ContainsFunc(sortedKeys(values), func(name string) bool {
-			return didYouMean(name, []string{"command"}) != ""
+			return didYouMean(name, []string{"command", "image"}) != "" && values[name] != ""
 		})
 		if !misspelt { // else it is reported already
-			l.add(at, "no command", "a program and its arguments", "")
+			l.add(at, "no command", "a program and its arguments, or an image", "")
 		}
 		s.Command = "x" // so that Validate does not report it again
 	}
@@ -67,6 +67,10 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 	switch {
 	case !sound:
 		return s
+	case s.Image != "": // its paths are the image's
+		if l.pushed {
+			s.Source = api.SourceAPI
+		}
 	case l.pushed:
 		l.intoBundle(at, s)
 	case api.ValidDigest(s.Bundle): // its paths are relative to the bundle

@@ -1,0 +1,101 @@
+package config
+
+import (
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/tenement-fleet/tenement/api"
+)
+
+const imaged = `
+[service.a]
+image = "registry.example.com/acme/db:1.4"
+user = "db:db"
+writable_root = true
+writable = ["/var/lib/db/", "cache"]
+stop_signal = "int"
+health_command = "db ping"
+port = 8080
+listen = 5432
+allow = ["b:*", "*:{id}"]
+
+[service.b]
+image = "shop"
+args = []
+network = "host"
+startup_timeout = 10
+
+[service.c]
+image = "shop"
+args = ["serve"]
+workdir = "app"
+
+[service.d]
+image = "shop"
+command = "bin/absent --now"
+
+[instances]
+a = ["one", "two"]
+`
+
+// Nothing of an image is looked for on this machine, whoever reads the file.
+func TestImagesAreNotResolved(t *testing.T) {
+	own, dir := load(t, imaged)
+	if err := os.WriteFile(filepath.Join(dir, fileName), []byte(imaged), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pushed, err := LoadPushed(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	parsed, err := ParseFile([]byte(imaged), "/srv")
+	if err != nil {
+		t.Fatal(err)
+	}
+	type program struct {
+		command, workdir string
+		args             []string
+		network          api.Network
+		startup          api.Duration
+	}
+	want := []program{
+		{"", "", nil, api.NetworkPrivate, api.Seconds(60)},
+		{"", "", []string{}, api.NetworkHost, api.Seconds(10)},
+		{"", "app", []string{"serve"}, api.NetworkPrivate, api.Seconds(60)},
+		{"bin/absent", "", []string{"--now"}, api.NetworkPrivate, api.Seconds(60)},
+	}
+	for name, c := range map[string]*Config{"own": own, "pushed": pushed, "parsed": parsed} {
+		for i, s := range c.Services {
+			if got := (program{s.Command, s.Workdir, s.Args, s.Network, s.StartupTimeout}); !reflect.DeepEqual(got, want[i]) {
+				t.Errorf("%s, %s: got %#v, want %#v", name, s.Name, got, want[i])
+			}
+			if (s.Source == api.SourceAPI) != (c == pushed) {
+				t.Errorf("%s, %s: source %s", name, s.Name, s.Source)
+			}
+		}
+		if a := c.Services[0]; len(c.Missing)+len(c.Warnings) > 0 || a.StopSignal != "SIGINT" || a.Writable[0] != "/var/lib/db" {
+			t.Errorf("%s: missing %v, warnings %q, service %+v", name, c.Missing, c.Warnings, a)
+		}
+	}
+}
+
+func TestImageProblems(t *testing.T) {
+	for text, want := range map[string]string{
+		`image = ""`:                            "or an image",
+		`image = "me:sesame@example.com/a"`:     "service.a.image",
+		"image = 'a'\nbuild = 'make'":           "service.a.build",
+		"image = 'a'\nisolation = 'process'":    "service.a.isolation",
+		"image = 'a'\nstop_signal = 'STOP'":     "service.a.stop_signal",
+		"image = 'a'\nallow = ['none', 'shop']": "service.a.allow",
+		"image = 'a'\nwritable = ['/a/../b']":   "folders of the image",
+		"command = 'a'\nuser = 'www'":           "service.a.user",
+	} {
+		_, err := ParseFile([]byte("[service.a]\n"+text), "")
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "sesame") {
+			t.Errorf("%s: got %v, want %s", text, err, want)
+		}
+	}
+}
