@@ -8,7 +8,7 @@ import (
 // Bundle is a directory tree that the cluster stores. The state holds this record, never the files.
 type Bundle struct {
 	// Digest is "sha256:" and 64 hex digits. It depends only on paths, contents, executable bits and
-	// the targets of links.
+	// the targets of links; that of an image also on modes and times.
 	Digest string `json:"digest"`
 	// Manifest is the digest of the chunk that leads to all other chunks of the bundle.
 	Manifest  string    `json:"manifest"`
@@ -17,6 +17,9 @@ type Bundle struct {
 	CreatedAt time.Time `json:"created_at,omitzero"`
 	// PushedAt is the time of the last push. A bundle that nothing uses is removed an hour later.
 	PushedAt time.Time `json:"pushed_at,omitzero"`
+
+	// Architectures lists those that an image has files for; empty for a directory. The server sets it.
+	Architectures []string `json:"architectures,omitempty"`
 
 	// Servers names the servers that are known to have the whole bundle. It is never stored.
 	Servers []string `json:"servers,omitempty"`

@@ -116,7 +116,8 @@ type ServiceChange struct {
 	Service *Service `json:"service,omitempty"`
 	// Bundle is the digest of a pushed bundle, or [BundleNone]; empty keeps the service's.
 	Bundle string `json:"bundle,omitempty"`
-	// Image replaces the service's image; empty keeps it.
+	// Image replaces the service's image, and is pulled anew even if it is the same name; empty keeps it.
+	// It outlasts later declarations by a server's tenement.toml, until that file changes the image itself.
 	Image string `json:"image,omitempty"`
 	// Env sets variables, and Unset removes them. Both outlast later declarations by a tenement.toml,
 	// until that file changes the variable itself.
@@ -132,6 +133,10 @@ type ServiceChange struct {
 func (d *ServiceChange) Validate() error {
 	var c fieldChecks
 	checkBundleOrNone(&c, d.Bundle)
+	if d.Image != "" {
+		checkImageName(&c, d.Image)
+		check(&c, d.Bundle == "" || d.Bundle == BundleNone, "bundle", d.Bundle, "no bundle with an image")
+	}
 	for _, k := range slices.Sorted(maps.Keys(d.Env)) {
 		check(&c, k != "" && !strings.ContainsAny(k, "=\x00"), "env", k, "names without = or NUL")
 		check(&c, !hasNUL(d.Env[k]), "env."+k, "(hidden)", "text without NUL bytes")

@@ -34,6 +34,7 @@ type Revision struct {
 	Revision  uint64         `json:"revision"` // see [Service.Program]
 	Status    RevisionStatus `json:"status"`
 	Bundle    string         `json:"bundle,omitempty"`
+	Image     string         `json:"image,omitempty"`
 	Built     string         `json:"built,omitempty"`
 	Instances int            `json:"instances"` // that are to run it
 }
@@ -46,6 +47,7 @@ const (
 	HistoryRevision   HistoryKind = "revision" // Text says what has changed
 	HistoryRollback   HistoryKind = "rollback"
 	HistoryBuilt      HistoryKind = "built"
+	HistoryPulled     HistoryKind = "pulled"
 	HistoryStep       HistoryKind = "step" // a phase has begun
 	HistoryPaused     HistoryKind = "paused"
 	HistoryResumed    HistoryKind = "resumed"
@@ -72,6 +74,7 @@ func (e *HistoryEntry) String() string {
 	verb := map[HistoryKind]string{
 		HistoryRollback: " is brought back", HistoryBuilt: " is built", HistoryPaused: " is paused", HistoryResumed: " is resumed",
 		HistoryHalted: " has halted", HistoryPromoted: " is promoted", HistoryWentBack: " went back", HistorySuperseded: " is superseded",
+		HistoryPulled: " is pulled",
 	}[e.Kind]
 	if e.Text == "" {
 		return fmt.Sprintf("revision %d%s", e.Revision, verb)

@@ -1,8 +1,10 @@
 package api
 
 import (
+	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -33,9 +35,6 @@ func (s *Service) setImageDefaults() {
 }
 
 func (s *Service) validateImage(c *fieldChecks) {
-	plain := func(text string) bool {
-		return len(text) <= 512 && !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f })
-	}
 	check(c, s.StopSignal == "" || slices.Contains(StopSignals(), s.StopSignal), "stop_signal", s.StopSignal, oneOf[string](StopSignals()))
 	check(c, !hasNUL(s.HealthCommand), "health_command", s.HealthCommand, "text without NUL bytes")
 	check(c, s.Health == "" || s.HealthCommand == "" || s.HealthCommand == HealthNone, "health_command", s.HealthCommand, "either health or health_command")
@@ -44,14 +43,31 @@ func (s *Service) validateImage(c *fieldChecks) {
 		check(c, !s.WritableRoot, "writable_root", s.WritableRoot, "false without an image: writable names the folders that hold data")
 		return
 	}
-	if name, _, _ := strings.Cut(s.Image, "@sha256:"); strings.Contains(name, "@") { // it may hold a password
-		check(c, false, "image", "(hidden)", "a name without user and password: 'ten registry login' stores those")
-	} else {
-		check(c, plain(s.Image) && !strings.Contains(s.Image, "://"), "image", s.Image, `a name such as "nginx:1.27" or "registry.example.com/acme/shop:1.4"`)
-	}
-	check(c, plain(s.User) && strings.Count(s.User, ":") <= 1, "user", s.User, `a user of the image, such as "www-data", "1000" or "1000:1000"`)
+	checkImageName(c, s.Image)
+	check(c, plainWord(s.User) && strings.Count(s.User, ":") <= 1, "user", s.User, `a user of the image, such as "www-data", "1000" or "1000:1000"`)
 	check(c, s.Bundle == "" || s.Bundle == BundleNone, "bundle", s.Bundle, "no bundle with an image")
 	check(c, s.Build == "", "build", s.Build, "no build with an image")
 	check(c, s.Rootfs == "", "rootfs", s.Rootfs, "no rootfs with an image")
 	check(c, !slices.Contains(s.Levels(), IsolationProcess), "isolation", IsolationProcess, `"namespace" or "sandbox" with an image, which needs a root directory of its own`)
+}
+
+func plainWord(text string) bool {
+	return len(text) <= 512 && !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f })
+}
+
+// imageName is the grammar of the OCI distribution specification, with Docker's optional host.
+var imageName = sync.OnceValue(func() *regexp.Regexp {
+	const host, part = `((([\w-]+(\.[\w-]+)+|localhost|\[[0-9a-fA-F:]+\])(:\d+)?|[\w-]+:\d+)/)?`, `[a-z0-9]+(([._]|__|-+)[a-z0-9]+)*`
+	return regexp.MustCompile(`^` + host + part + `(/` + part + `)*(:\w[\w.-]{0,127})?(@sha256:[0-9a-f]{64})?$`)
+})
+
+func checkImageName(c *fieldChecks, image string) {
+	switch name, _, _ := strings.Cut(image, "@sha256:"); {
+	case strings.Contains(name, "@"): // it may hold a password
+		check(c, false, "image", "(hidden)", "a name without user and password: 'ten registry login' stores those")
+	case strings.HasPrefix(image, DigestPrefix):
+		check(c, ValidDigest(image), "image", image, WantDigest+", as 'ten push' prints it")
+	default:
+		check(c, plainWord(image) && imageName().MatchString(image), "image", image, `a name such as "nginx:1.27" or "registry.example.com/acme/shop:1.4"`)
+	}
 }

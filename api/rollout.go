@@ -21,7 +21,7 @@ type RolloutPhase string
 
 // The phases. A rollout passes the first seven in this order, and skips those with nothing to do.
 const (
-	PhaseBuild    RolloutPhase = "build"    // one server runs the service's build
+	PhaseBuild    RolloutPhase = "build"    // one server runs the service's build, or pulls its image
 	PhaseFetch    RolloutPhase = "fetch"    // the servers fetch the bundle
 	PhaseOne      RolloutPhase = "one"      // one instance tries the revision
 	PhaseTenth    RolloutPhase = "tenth"    // a tenth of the awake instances follow
@@ -52,6 +52,8 @@ type Rollout struct {
 	Total   int `json:"total"`
 	// Reason says what has failed and why.
 	Reason string `json:"reason,omitempty"`
+	// Pulls says that PhaseBuild pulls an image.
+	Pulls bool `json:"pulls,omitempty"`
 	// Step counts the decisions about this rollout.
 	Step  int       `json:"step,omitempty"`
 	Since time.Time `json:"since,omitzero"` // when State or Phase changed, or instances moved
@@ -66,6 +68,8 @@ func (r *Rollout) String() string {
 		return fmt.Sprintf("halted with %s: %s", r.progress(), r.Reason)
 	case r.State == RolloutPaused:
 		return "paused with " + r.progress()
+	case r.Phase == PhaseBuild && r.Pulls:
+		return fmt.Sprintf("pulling the image of revision %d", r.Program())
 	case r.Phase == PhaseBuild:
 		return fmt.Sprintf("building revision %d", r.Program())
 	case r.Phase == PhaseFetch:

@@ -10,7 +10,7 @@ type RunKind string
 
 // The kinds of runs.
 const (
-	RunBuild   RunKind = "build"   // the build of a revision
+	RunBuild   RunKind = "build"   // the build of a revision, or the pull of its image
 	RunCommand RunKind = "command" // a command that somebody has given once
 	RunJob     RunKind = "job"     // a job of the service
 )

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -14,7 +15,9 @@ func (n *Node) ChangeService(ctx context.Context, name string, change api.Servic
 		return nil, err
 	}
 	if change.Service != nil {
-		s, err := completed(change.Service)
+		declared := *change.Service
+		declared.Image = cmp.Or(change.Image, declared.Image)
+		s, err := completed(&declared)
 		if err != nil {
 			return nil, err
 		}

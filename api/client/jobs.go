@@ -88,7 +88,7 @@ func (c *Client) FollowBuild(ctx context.Context, service string, revision uint6
 	shown := map[string]bool{}
 	for {
 		s, err := patiently(ctx, c, func() (*api.Service, error) { return c.Service(ctx, service) })
-		if err != nil || s.Build == "" && s.Program() == revision {
+		if err != nil || s.Build == "" && s.Image == "" && s.Program() == revision {
 			return err
 		}
 		builds, err := patiently(ctx, c, func() ([]*api.Run, error) { return c.Runs(ctx, api.RunQuery{Service: service, Kind: api.RunBuild}) })

@@ -14,7 +14,7 @@ import (
 // for a service without a bundle, or if another instance had passed a trial when these were created.
 func (c *Client) AwaitTrial(ctx context.Context, service string, created time.Time, tried func(*api.Instance) bool) error {
 	s, err := c.Service(ctx, service)
-	if err != nil || s.Bundle == "" {
+	if err != nil || !s.HasBundle() {
 		return err
 	}
 	length := *s.RolloutRules.WithDefaults().Trial

@@ -170,6 +170,8 @@ func (p *planner) place(r *api.Run) (node, why string) {
 	i, ok := p.Instance(r.Ref())
 	svc, known := p.ServiceOf(cmp.Or(i, &api.Instance{Service: r.Service}))
 	switch {
+	case known && svc.Unbuilt() && r.Kind != api.RunBuild && svc.Image != "":
+		return "", "the image of service " + r.Service + " has not been pulled"
 	case known && svc.Unbuilt() && r.Kind != api.RunBuild:
 		return "", "service " + r.Service + " has not been built"
 	case !ok && p.absence(r.Node) == "":

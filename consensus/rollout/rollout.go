@@ -72,6 +72,8 @@ func Plan(v View, s *api.Service, now time.Time, f Facts) *state.Roll {
 	switch preparing := r.Phase == api.PhaseBuild || r.Phase == api.PhaseFetch; {
 	case preparing && r.State != api.RolloutRolling:
 		return nil
+	case r.Phase == api.PhaseBuild && r.age >= buildPatience && r.Pulls:
+		return r.undo(fmt.Sprintf("the pull has not ended within %s", api.Duration(buildPatience)))
 	case r.Phase == api.PhaseBuild && r.age >= buildPatience:
 		return r.undo(fmt.Sprintf("the build has not ended within %s", api.Duration(buildPatience)))
 	case r.Phase == api.PhaseBuild:
@@ -267,7 +269,7 @@ func (r *roll) readySpares() (ready []string) {
 // back to. The rollout is over when it works somewhere. A bundle has to do so for one trial.
 func (r *roll) awaitAll() *state.Roll {
 	slow, bad := r.by[trying], r.by[failing]
-	deployed := r.service.Bundle != "" && r.Phase == api.PhaseAll && r.State == api.RolloutRolling && !r.Forced
+	deployed := r.service.HasBundle() && r.Phase == api.PhaseAll && r.State == api.RolloutRolling && !r.Forced
 	switch {
 	case r.State == api.RolloutPaused:
 		return nil

@@ -121,7 +121,7 @@ func (r *roll) progressOf(i *api.Instance) progress {
 		return aside
 	case i.IsSpare() && !placed && r.batch[i.ID] && r.age < sparePatience:
 		return trying
-	case i.IsSpare() && o != nil && o.Unable && r.service.Bundle == "": // not every server has that path
+	case i.IsSpare() && o != nil && o.Unable && !r.service.HasBundle(): // not every server has that path
 		return aside
 	case !placed && o == nil:
 		return aside

@@ -103,7 +103,10 @@ func (c *Deploy) apply(t *txn) (any, error) {
 		s = *declared
 	}
 	s.Name, s.Bundle = c.Service, cmp.Or(c.Change.Bundle, s.Bundle)
-	if err := t.checkBundle(s.Name, s.Bundle); err != nil {
+	if err := c.setImage(&s); err != nil {
+		return nil, err
+	}
+	if err := t.checkFiles(&s); err != nil {
 		return nil, err
 	}
 	t.inherit(&s, have)
@@ -117,7 +120,7 @@ func (c *Deploy) apply(t *txn) (any, error) {
 			d.keepEdits(&s)
 		}
 		d.edit(&s, &c.Change)
-		changed := d.declare(&s, false) || !maps.EqualFunc(d.Edited, have.history().Edited, equalPtr)
+		changed := d.deploy(&s, c.Change.Image != "") || !maps.EqualFunc(d.Edited, have.history().Edited, equalPtr)
 		if r := d.spec.Rollout; r != nil && c.Change.Lazy && !r.Lazy {
 			r.Lazy, changed = true, true
 		}
@@ -276,10 +279,12 @@ func (c *DeployOne) apply(t *txn) (any, error) {
 			t.assign(i, to)
 		}
 		return have.at(to), nil
+	case have.at(0).Image != "":
+		return nil, api.Errorf(api.CodeConflict, "deploy a bundle to %s: its service runs an image", c.Ref)
 	case exists && i.Fleet != "":
 		return nil, memberConflict("deploy a bundle to", i)
 	}
-	err := t.needBundle(c.Bundle)
+	err := cmp.Or(t.needBundle(c.Bundle), t.checkKind(&api.Service{Name: c.Ref.Service, Bundle: c.Bundle}))
 	if err != nil {
 		return nil, err
 	}

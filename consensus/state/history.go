@@ -33,6 +33,8 @@ type ledger struct {
 	// for each then; nil for none.
 	Edited   map[string]*string `json:"edited,omitempty"`
 	Requests []request          `json:"requests,omitempty"`
+	// FileImage is the image that a server's tenement.toml declared when a Deploy named another.
+	FileImage string `json:"file_image,omitempty"`
 	// FromFile says that a server's tenement.toml has caused the rollout.
 	FromFile bool `json:"from_file,omitempty"`
 	// NewBundle says that the rollout brings another bundle than the promoted revision has.
@@ -111,10 +113,12 @@ func changes(old, s *api.Service) string {
 		}
 	}
 	add(old.Bundle != s.Bundle, "bundle "+cmp.Or(api.ShortDigest(s.Bundle), "removed"))
+	add(old.Image != s.Image || s.Image != "" && s.Built != old.Built, "image "+cmp.Or(s.Image, "removed"))
 	add(old.Build != s.Build, "build")
 	add(old.Command != s.Command || !slices.Equal(old.Args, s.Args), "command")
 	add(len(names) > 0, "env "+strings.Join(names, " "))
 	rest := *s
+	rest.Image = old.Image
 	rest.Bundle, rest.Build, rest.Command, rest.Args, rest.Env = old.Bundle, old.Build, old.Command, old.Args, old.Env
 	add(!rest.SameProgram(old), "settings")
 	return strings.Join(parts, ", ")
@@ -143,7 +147,7 @@ func (v *View) History(name string) (*api.History, bool) {
 	byNumber := map[uint64]api.Revision{}
 	for _, k := range s.all() {
 		n := k.Program()
-		r := api.Revision{Revision: n, Status: l.Fates[n], Bundle: k.Bundle, Built: k.Built, Instances: instances[n]}
+		r := api.Revision{Revision: n, Status: l.Fates[n], Bundle: k.Bundle, Image: k.Image, Built: k.Built, Instances: instances[n]}
 		switch {
 		case k == s.spec && k.Rollout != nil && k.Rollout.Phase != api.PhaseBack:
 			r.Status = api.RevisionRolling

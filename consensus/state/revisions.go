@@ -143,9 +143,12 @@ func (d *draft) prune() {
 // builtFor returns the result of an earlier build that s can use; "" if there is none. The build of
 // a revision that failed is done again: it may have been the cause.
 func (d *draft) builtFor(s *api.Service) string {
+	if s.Image != "" {
+		return d.pulledFor(s)
+	}
 	k := d.service().newest(func(k *api.Service) bool {
 		fate := d.Fates[k.Program()]
-		return k.Built != "" && k.Bundle == s.Bundle && k.Build == s.Build && k.Workdir == s.Workdir &&
+		return k.Built != "" && k.Image == "" && k.Bundle == s.Bundle && k.Build == s.Build && k.Workdir == s.Workdir &&
 			fate != api.RevisionFailed && fate != api.RevisionRolledBack
 	})
 	return cmp.Or(k, &api.Service{}).Built
@@ -190,6 +193,8 @@ func (t *txn) endBuild(name string, program uint64, built, failure string) {
 	case failed:
 		d.Fates[program] = api.RevisionFailed
 		d.noteOf(k, api.HistoryHalted, failure)
+	case k == have.spec && k.Image != "":
+		d.endPull(built)
 	case k == have.spec:
 		d.spec.Built, d.spec.Rollout.Phase = built, api.PhaseFetch
 		d.setState(d.spec.Rollout.State, "")
@@ -241,7 +246,7 @@ func (d *data) BundlesInUse() map[string]bool {
 	used := map[string]bool{}
 	for s := range d.services.all() {
 		for _, k := range s.all() {
-			used[k.Bundle], used[k.Built] = true, true
+			used[k.Bundle], used[k.Built], used[pushedImage(k)] = true, true, true
 		}
 	}
 	delete(used, "")

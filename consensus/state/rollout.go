@@ -138,7 +138,7 @@ func firstPhase(s *api.Service) api.RolloutPhase {
 	switch {
 	case s.Unbuilt():
 		return api.PhaseBuild
-	case s.Bundle != "":
+	case s.HasBundle():
 		return api.PhaseFetch
 	default:
 		return api.PhaseOne
@@ -347,6 +347,7 @@ func (d *draft) declare(s *api.Service, fromFile bool) bool {
 func (d *draft) start(s *api.Service, kind api.HistoryKind) {
 	old, promoted := d.spec, d.service().at(0)
 	r := &api.Rollout{State: api.RolloutRolling, Phase: firstPhase(s), Revision: d.t.at, Promoted: old.Revision, Since: d.t.now}
+	r.Pulls = s.Image != "" && s.Unbuilt()
 	if was := old.Rollout; was != nil {
 		r.Promoted = was.Promoted
 		d.supersede(s)
@@ -360,9 +361,9 @@ func (d *draft) start(s *api.Service, kind api.HistoryKind) {
 	d.shelve()
 	s.Rollout = r
 	d.replace(s)
-	d.FromFile, d.NewBundle = false, s.Bundle != promoted.Bundle
+	d.FromFile, d.NewBundle = false, s.Bundle != promoted.Bundle || s.Image != promoted.Image
 	d.note(kind, changes(&old, s))
-	if s.Bundle == "" && !d.t.mayRun(s.Name) {
+	if !s.HasBundle() && !d.t.mayRun(s.Name) {
 		d.promote("")
 	}
 }
@@ -383,10 +384,10 @@ func (d *draft) supersede(next *api.Service) {
 func (t *txn) newDraft(s *api.Service) *draft {
 	d := &draft{t: t, ledger: (&ledger{Service: s.Name, FromFile: s.Source == api.SourceFile}).clone()}
 	s.ProgramRevision = t.at
-	s.Rollout = &api.Rollout{State: api.RolloutRolling, Phase: firstPhase(s), Revision: t.at, Promoted: t.at, Since: t.now}
+	s.Rollout = &api.Rollout{State: api.RolloutRolling, Phase: firstPhase(s), Revision: t.at, Promoted: t.at, Since: t.now, Pulls: s.Image != ""}
 	d.replace(s)
 	d.note(api.HistoryRevision, "declared")
-	if s.Bundle == "" {
+	if !s.HasBundle() {
 		d.promote("")
 	}
 	return d

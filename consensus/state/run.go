@@ -211,7 +211,7 @@ func (t *txn) endRun(r api.Run, built string) *api.Run {
 		case r.State == api.RunSucceeded:
 			t.endBuild(r.Service, r.Revision, built, "")
 		case r.State != api.RunLost || r.Canceling || t.lostBuilds(&r)+1 >= maxBuilds:
-			t.endBuild(r.Service, r.Revision, "", "the build failed: "+r.Reason)
+			t.endBuild(r.Service, r.Revision, "", t.buildFailure(&r))
 		}
 	}
 	r.Canceling = false

@@ -14,6 +14,9 @@ func (c *SyncFile) apply(t *txn) (any, error) {
 			return nil, noKey("services.name")
 		}
 		s.Source, s.SourceNode = api.SourceFile, c.Node
+		if err := t.checkKind(&s); err != nil {
+			return nil, err
+		}
 		t.putService(s, c.Rollout)
 		listed[s.Name] = true
 	}

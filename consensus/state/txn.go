@@ -77,7 +77,7 @@ func (c *PutService) apply(t *txn) (any, error) {
 	if err := match(c.IfMatch, revision, "service", c.Service.Name); err != nil {
 		return nil, err
 	}
-	if err := t.checkBundle(c.Service.Name, c.Service.Bundle); err != nil {
+	if err := t.checkFiles(&c.Service); err != nil {
 		return nil, err
 	}
 	return t.putService(c.Service, c.Rollout), nil
@@ -89,12 +89,13 @@ func (t *txn) putService(s api.Service, rollout bool) *api.Service {
 	fromFile := s.Source == api.SourceFile
 	have, ok := t.services.get(s.Name)
 	t.inherit(&s, have)
-	if ok && (rollout || s.Bundle != "" || have.ledger != nil || have.spec.Rollout != nil) {
+	if ok && (rollout || s.HasBundle() || have.ledger != nil || have.spec.Rollout != nil) {
 		d := t.draft(have)
 		if fromFile {
 			d.keepEdits(&s)
+			d.keepImage(&s)
 		}
-		if !d.declare(&s, fromFile) && len(d.Edited) == len(have.history().Edited) {
+		if !d.declare(&s, fromFile) && len(d.Edited) == len(have.history().Edited) && d.FileImage == have.history().FileImage {
 			return have.spec
 		}
 		return d.store()
@@ -102,7 +103,7 @@ func (t *txn) putService(s api.Service, rollout bool) *api.Service {
 	switch {
 	case ok && have.spec.Equal(&s):
 		return have.spec
-	case s.Bundle != "":
+	case s.HasBundle():
 		return t.newDraft(&s).store()
 	}
 	s.Revision, s.UpdatedAt = t.at, t.now
@@ -118,7 +119,7 @@ func (t *txn) inherit(s *api.Service, have *service) {
 		s.Name, s.CreatedAt, s.CreateKey = have.spec.Name, have.spec.CreatedAt, have.spec.CreateKey
 		s.Bundle = cmp.Or(s.Bundle, have.spec.Bundle)
 	}
-	if s.Bundle == api.BundleNone {
+	if s.Bundle == api.BundleNone || s.Image != "" {
 		s.Bundle = ""
 	}
 }

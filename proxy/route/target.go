@@ -134,7 +134,7 @@ func (t *Target) unclaim() {
 // follow a new revision first.
 func (t *Target) MigrationTime() time.Duration {
 	spec, inst := t.service.Spec(), t.instance.Load()
-	if spec == nil || inst == nil || spec.Bundle == "" && spec.Migrate == "" {
+	if spec == nil || inst == nil || !spec.HasBundle() && spec.Migrate == "" {
 		return 0
 	}
 	if o := inst.Observed; spec.Rollout == nil && o != nil && o.ServiceRevision >= spec.Program() && o.State != api.StateStarting {

@@ -48,6 +48,7 @@ type entry struct {
 	size   int64
 	sum    chunks.ID // of a file's content
 	target string    // of a link
+	attributes
 }
 
 func (e *entry) isFile() bool { return e.kind == kindFile || e.kind == kindProgram }
@@ -56,12 +57,14 @@ func (e *entry) appendTo(listing []byte) []byte {
 	listing = append(append(append(listing, byte(e.kind)), e.path...), 0)
 	switch {
 	case e.isFile():
-		return append(binary.BigEndian.AppendUint64(listing, uint64(e.size)), e.sum[:]...)
-	case e.kind == kindLink:
-		return append(append(listing, e.target...), 0)
-	default:
+		listing = append(binary.BigEndian.AppendUint64(listing, uint64(e.size)), e.sum[:]...)
+	case e.kind != kindDir:
+		listing = append(append(listing, e.target...), 0)
+	}
+	if e.perm == 0 {
 		return listing
 	}
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint16(listing, e.perm), uint64(e.modified))
 }
 
 func malformed(format string, args ...any) error {
@@ -120,7 +123,11 @@ func (t *totals) add(e *entry) error {
 // parseListing accepts only the order of a sorted walk. So no path comes twice, and the parent of
 // every entry is a directory of the listing, never a link.
 func parseListing(listing []byte) (entries []entry, sum totals, err error) {
-	rest, ok := strings.CutPrefix(string(listing), listingMagic)
+	magic, next := listingMagic, cutEntry
+	if bytes.HasPrefix(listing, []byte(imageMagic)) {
+		magic, next = imageMagic, cutImageEntry
+	}
+	rest, ok := strings.CutPrefix(string(listing), magic)
 	if !ok {
 		return nil, sum, malformed("its listing has an unknown format")
 	}
@@ -129,7 +136,7 @@ func parseListing(listing []byte) (entries []entry, sum totals, err error) {
 	entries = make([]entry, 0, min(len(rest)/64, MaxEntries))
 	for rest != "" {
 		var e entry
-		if e, rest, ok = cutEntry(rest); !ok {
+		if e, rest, ok = next(rest); !ok {
 			return nil, sum, malformed("entry %d is malformed", len(entries)+1)
 		}
 		if err := sum.add(&e); err != nil {
@@ -148,7 +155,10 @@ func parseListing(listing []byte) (entries []entry, sum totals, err error) {
 		}
 		entries = append(entries, e)
 	}
-	return entries, sum, nil
+	if magic == imageMagic {
+		err = checkImage(entries)
+	}
+	return entries, sum, err
 }
 
 // piece is a chunk as part of a longer stream.

@@ -44,12 +44,15 @@ type ImageHealth struct {
 	Retries     int           `json:"retries,omitempty"`
 }
 
+// ErrArchitecture says that an image can't run on this machine, though it may on another.
+var ErrArchitecture = errors.New("it has no files for " + runtime.GOARCH + ", the architecture of this server")
+
 // OpenImage returns the image for this machine in the unpacked tree of a bundle.
 func OpenImage(dir string) (*Image, error) {
 	dir = filepath.Join(dir, runtime.GOARCH)
 	text, err := os.ReadFile(filepath.Join(dir, imageConfig))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("open image: it has no files for %s, the architecture of this server", runtime.GOARCH)
+		return nil, fmt.Errorf("open image: %w", ErrArchitecture)
 	}
 	img := &Image{Root: filepath.Join(dir, imageRoot)}
 	if err == nil {

@@ -22,18 +22,27 @@ func (s *Stored) Mend(ctx context.Context, to Destination) (mended int, err erro
 	to.Dir = tree.dir + unfinished // RemoveTree takes what a crash leaves there
 	spare := unpacker{dir: to.Dir + "/tree"}
 	defer os.RemoveAll(to.Dir) //nolint:errcheck // the next call removes it too
+	unpacked := false
 	for i := range entries {
 		e := &entries[i]
-		if tree.intact(e) {
+		if foreign(entries, e) || tree.intact(e) {
 			continue
 		}
-		if mended == 0 {
+		if e.kind == kindAlias { // its file is mended by now
+			if err := errors.Join(os.RemoveAll(tree.path(e)), os.Link(tree.dir+"/"+e.target, tree.path(e))); err != nil {
+				return mended, chunks.WriteError("mend files", err)
+			}
+			mended++
+			continue
+		}
+		if !unpacked {
 			if err := errors.Join(os.RemoveAll(to.Dir), os.Mkdir(to.Dir, 0o700)); err != nil {
 				return 0, chunks.WriteError("mend files", err)
 			}
 			if err := s.Unpack(ctx, Destination{Dir: spare.dir, Pool: to.Pool, KeepFree: to.KeepFree}); err != nil {
 				return 0, err
 			}
+			unpacked = true
 		}
 		if err := replace(tree.path(e), spare.path(e)); err != nil {
 			return mended, chunks.WriteError("mend files", err)
@@ -46,6 +55,9 @@ func (s *Stored) Mend(ctx context.Context, to Destination) (mended int, err erro
 // intact reports whether an entry looks as it was unpacked. The listing has parents first, so Mend has
 // replaced any link on the way to it.
 func (u *unpacker) intact(e *entry) bool {
+	if e.kind == kindAlias {
+		return u.aliasIntact(e)
+	}
 	if e.kind == kindLink {
 		target, err := os.Readlink(u.path(e))
 		return err == nil && target == e.target
@@ -54,7 +66,7 @@ func (u *unpacker) intact(e *entry) bool {
 	if e.kind == kindDir {
 		return err == nil && info.IsDir()
 	}
-	return err == nil && untouched(info) && info.Size() == e.size && info.Mode() == u.mode(e)
+	return err == nil && u.matches(e, info)
 }
 
 // replace moves good to path. A file that replaces a file is never missing in between.

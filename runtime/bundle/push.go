@@ -48,13 +48,14 @@ const (
 
 // Push sends the chunks that the cluster lacks, and has the bundle recorded. So a second push goes on
 // where a broken one stopped. Report may be nil; its calls never overlap.
-func Push(ctx context.Context, to Cluster, t *Tree, report func(Progress)) (Result, error) {
-	root, err := os.OpenRoot(t.dir)
-	if err != nil {
-		return Result{}, fmt.Errorf("push bundle: %w", err)
+func Push(ctx context.Context, to Cluster, t *Tree, report func(Progress)) (_ Result, err error) {
+	p := pusher{to: to, report: report}
+	if !t.image {
+		if p.root, err = os.OpenRoot(t.dir); err != nil {
+			return Result{}, fmt.Errorf("push bundle: %w", err)
+		}
+		defer p.root.Close() //nolint:errcheck // only read
 	}
-	defer root.Close() //nolint:errcheck // only read
-	p := pusher{to: to, root: root, report: report}
 	var stored *api.Bundle
 	for range pushRounds {
 		if err = p.upload(ctx, t.sources); err != nil {
@@ -166,6 +167,11 @@ func (p *pusher) eachBatch(ctx context.Context, rest []source, use func(ctx cont
 }
 
 func (s source) pack(root *os.Root) (chunks.Chunk, error) {
+	if s.stream != nil {
+		content := make([]byte, s.size)
+		_, err := s.stream.ReadAt(content, s.offset)
+		return chunks.Pack(content), err
+	}
 	if s.segment == nil {
 		return chunks.Pack(s.content), nil
 	}

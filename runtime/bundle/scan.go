@@ -44,17 +44,19 @@ type Tree struct {
 	Outside []string
 
 	dir     string
+	image   bool // it has no dir
 	cache   cache
 	sources []source // of each chunk once
 	seen    map[chunks.ID]bool
 	read    int // the number of files that the cache did not know
 }
 
-// source says where a chunk's content is: in memory, or in a segment.
+// source says where a chunk's content is: in memory, in a segment, or in a stream of an image's files.
 type source struct {
 	piece
 	content []byte
 	segment *segment
+	stream  *joined
 	offset  int64
 }
 
@@ -185,9 +187,12 @@ func (t *Tree) addSegment(s *segment, ignore rules) error {
 // addIndex adds the chunks of the listing, of the table of contents and of the manifest.
 func (t *Tree) addIndex(entries []*found, table []byte) error {
 	listing := append(make([]byte, 0, 100*len(entries)), listingMagic...)
+	if t.image {
+		listing = append(listing[:0], imageMagic...)
+	}
 	for _, e := range entries {
 		listing = e.appendTo(listing)
-		if e.kind == kindLink && (path.IsAbs(e.target) || !filepath.IsLocal(path.Join(path.Dir(e.path), e.target))) {
+		if e.kind == kindLink && !t.image && (path.IsAbs(e.target) || !filepath.IsLocal(path.Join(path.Dir(e.path), e.target))) {
 			t.Outside = append(t.Outside, e.path)
 		}
 	}

@@ -82,12 +82,6 @@ func (s *Stored) entries() ([]entry, error) {
 	return entries, err
 }
 
-// CheckListing checks the digest, the paths and the limits. It reads no file's content.
-func (s *Stored) CheckListing() error {
-	_, err := s.entries()
-	return err
-}
-
 // CheckFiles checks the listing, and every file against it.
 func (s *Stored) CheckFiles(ctx context.Context) error {
 	entries, err := s.entries()

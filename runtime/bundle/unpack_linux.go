@@ -65,9 +65,17 @@ type unpacker struct {
 
 func (u *unpacker) path(e *entry) string { return u.dir + "/" + e.path }
 
-func (u *unpacker) poolPath(e *entry) string { return u.pool + "/" + e.sum.Hex() + string(e.kind) }
+func (u *unpacker) poolPath(e *entry) string {
+	if e.perm != 0 { // hard links share mode and time
+		return fmt.Sprintf("%s/%s-%o-%d", u.pool, e.sum.Hex(), e.perm, e.modified)
+	}
+	return u.pool + "/" + e.sum.Hex() + string(e.kind)
+}
 
 func (u *unpacker) mode(e *entry) fs.FileMode {
+	if e.perm != 0 {
+		return e.fileMode()
+	}
 	mode := fs.FileMode(0o444)
 	if e.kind != kindFile {
 		mode |= 0o111
@@ -83,9 +91,12 @@ func (u *unpacker) survey(entries []entry) (pooled []bool, need int64) {
 	pooled = make([]bool, len(entries))
 	for i := range entries {
 		e := &entries[i]
+		if foreign(entries, e) {
+			continue
+		}
 		if u.pool != "" && e.isFile() {
 			info, err := os.Lstat(u.poolPath(e))
-			pooled[i] = err == nil && untouched(info) && info.Size() == e.size && info.Mode() == u.mode(e)
+			pooled[i] = err == nil && u.matches(e, info)
 		}
 		if !pooled[i] {
 			need += chunks.OnDisk(e.size)
@@ -94,16 +105,25 @@ func (u *unpacker) survey(entries []entry) (pooled []bool, need int64) {
 	return pooled, need
 }
 
+// matches reports whether a file has the size, the mode and the time that it was unpacked with.
+func (u *unpacker) matches(e *entry, info fs.FileInfo) bool {
+	return untouched(info) && info.Size() == e.size && info.Mode() == u.mode(e) && (e.perm == 0 || info.ModTime().Unix() == e.modified)
+}
+
 // untouched reports whether a file still has the time that writeFile gave it: a whole second. A file
 // that somebody has edited on the server must not reach the next bundle's tree.
 func untouched(info fs.FileInfo) bool { return info.ModTime().Nanosecond() == 0 }
 
 func (u *unpacker) write(ctx context.Context, entries []entry, pooled []bool) error {
-	err := u.makeDir(&entry{kind: kindDir})
+	err := u.makeDir(top(entries))
 	for i := 0; i < len(entries) && err == nil; i++ {
 		switch e := &entries[i]; {
 		case ctx.Err() != nil:
 			err = ctx.Err()
+		case foreign(entries, e):
+			u.contents.skip(e.size)
+		case e.kind == kindAlias:
+			err = os.Link(u.dir+"/"+e.target, u.path(e))
 		case e.kind == kindDir:
 			err = u.makeDir(e)
 		case e.kind == kindLink:
@@ -114,7 +134,10 @@ func (u *unpacker) write(ctx context.Context, entries []entry, pooled []bool) er
 			err = u.writeFile(ctx, e)
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return u.dateEntries()
 }
 
 func (u *unpacker) makeDir(e *entry) error {
@@ -131,7 +154,7 @@ func (u *unpacker) writeFile(ctx context.Context, e *entry) error {
 	if err != nil {
 		return err
 	}
-	if err = u.contents.copyFile(ctx, f, e); err == nil && u.pool != "" {
+	if err = u.contents.copyFile(ctx, f, e); err == nil && u.pool != "" && e.perm == 0 {
 		err = roundTime(f)
 	}
 	return errors.Join(err, f.Chmod(u.mode(e)), f.Close())

@@ -22,6 +22,7 @@ type found struct {
 	entry
 	stamp    stamp
 	children []found
+	offset   int64 // of the content of an image's file
 }
 
 // stamp changes whenever a file's content does. Systems without inodes leave the last two zero.

@@ -101,7 +101,12 @@ func users(v *state.View) map[string]map[string]*api.Service {
 // cure says how a lost bundle comes back. Nobody can push the result of a build.
 func cure(v *state.View, digest string) string {
 	for _, svc := range users(v)[digest] {
-		if svc.Bundle != digest {
+		switch {
+		case svc.Image == digest:
+			return "push the image again"
+		case svc.Image != "":
+			return fmt.Sprintf("pull the image again with 'ten deploy %s --image %s'", svc.Name, svc.Image)
+		case svc.Bundle != digest:
 			return "a build made the bundle: change any file and deploy, so that it is built again"
 		}
 	}

@@ -122,13 +122,17 @@ func (s *Store) PutBundle(ctx context.Context, b *api.Bundle) (out *api.Bundle, 
 }
 
 func (s *Store) commit(ctx context.Context, b *api.Bundle) (*api.Bundle, error) {
-	err := s.use(ctx, b, s.fetcher("", s.pushLimits()), func(stored *bundle.Stored) error {
+	b = new(*b)
+	err := s.use(ctx, b, s.fetcher("", s.pushLimits()), func(stored *bundle.Stored) (err error) {
+		if b.Architectures, err = stored.Architectures(); err != nil {
+			return err
+		}
 		// Another version of ten may cut the same files differently. Its manifest must not replace a
 		// good one without proof.
 		if have, ok := s.cfg.State.View().Bundle(b.Digest); ok && have.Manifest != b.Manifest {
 			return stored.CheckFiles(ctx)
 		}
-		return stored.CheckListing()
+		return nil
 	})
 	if errors.Is(err, chunks.ErrMissing) { // the client sends it again, whichever server is silent
 		err = api.Errorf(api.CodeNotFound, "%w", err)
@@ -157,12 +161,23 @@ func (s *Store) PushDir(ctx context.Context, dir string) (*api.Bundle, error) {
 	if err != nil {
 		return nil, err
 	}
+	return s.PushTree(ctx, tree)
+}
+
+// PushTree stores what this server has scanned as a bundle.
+func (s *Store) PushTree(ctx context.Context, tree *bundle.Tree) (*api.Bundle, error) {
 	var res bundle.Result
-	err = patiently(ctx, downWait, func() (err error) {
+	err := patiently(ctx, downWait, func() (err error) {
 		res, err = bundle.Push(s.asNode(ctx), s, tree, nil)
 		return err
 	})
 	return res.Bundle, err
+}
+
+// CheckRoom returns an error unless the disk has room for more temporary bytes of a push.
+func (s *Store) CheckRoom(more int64) error {
+	_, err := s.cfg.Chunks.Room(more, chunks.Limits{KeepFree: freeAfterPush})
+	return s.on(s.cfg.State.ID(), err)
 }
 
 // Bundles returns every bundle, with the servers that have it.

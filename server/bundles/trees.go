@@ -164,7 +164,7 @@ func (s *Store) prefetch(ctx context.Context) {
 		}
 		seen = v.Index()
 		for in := range v.InstancesOn(s.cfg.State.ID()) {
-			if svc, ok := v.ServiceOf(in); ok && svc.Bundle != "" && !svc.Unbuilt() && asked[svc.RunBundle()].IsZero() {
+			if svc, ok := v.ServiceOf(in); ok && svc.RunBundle() != "" && asked[svc.RunBundle()].IsZero() {
 				asked[svc.RunBundle()] = time.Now()
 				_, _ = s.Prepare(svc.RunBundle()) // the instance's start reports a failure
 			}

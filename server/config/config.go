@@ -94,6 +94,8 @@ type Config struct {
 	Backup  Backup  `json:"backup,omitzero"`
 	Alerts  []Alert `json:"alerts,omitempty"` // by name
 
+	Registries []Registry `json:"registries,omitempty"` // of images
+
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
 	Instances []api.Ref      `json:"instances,omitempty"`
@@ -272,6 +274,7 @@ func (l *loader) load() (*Config, error) {
 	l.readTraces()
 	l.checkAccessLog()
 	l.readAlerts()
+	l.readRegistries()
 	l.checkSockets()
 	l.checkFixedPorts()
 	l.cfg.Warnings = l.warnings()
@@ -464,4 +467,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert", "registry"}

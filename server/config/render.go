@@ -49,6 +49,9 @@ func (c *Config) Render() []byte {
 	if c.Backup.To != "" {
 		renderTable(&b, []string{"backup"}, backupKeys, &c.Backup)
 	}
+	for i := range c.Registries {
+		renderTable(&b, []string{"registry", c.Registries[i].Host}, registryKeys, &c.Registries[i])
+	}
 	for i := range c.Alerts {
 		renderTable(&b, []string{"alert", c.Alerts[i].Name}, alertKeys, &c.Alerts[i])
 	}

@@ -82,7 +82,7 @@ func checkDeploy(weight *int, timeout api.Duration) error {
 // bundle or migrate its data first.
 func startTime(svc *api.Service) time.Duration {
 	d := svc.StartupTimeout.Std() + waitMargin
-	if svc.Bundle != "" || svc.Migrate != "" {
+	if svc.HasBundle() || svc.Migrate != "" {
 		d += svc.RolloutRules.WithDefaults().Timeout.Std()
 	}
 	return d

@@ -163,6 +163,8 @@ type Config struct {
 	Serves       func(host string) bool
 	Certificates Certificates
 	Receivers    Receivers
+
+	ImageRegistries ImageRegistries
 	// TLS tells about the node's certificates.
 	TLS func() api.TLSStatus
 	// CA returns the certificates of the cluster's CA, as PEM.

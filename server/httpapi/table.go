@@ -30,7 +30,7 @@ const admin, tenant, public = auth.AccessAdmin, auth.AccessTenant, auth.AccessPu
 
 // table is every endpoint of the API.
 func table(metricsPublic bool) []endpoint {
-	return slices.Concat(serverTable(metricsPublic), historyTable(), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), usageTable(), backupTable(), certificateTable(), alertTable(), clusterTable(), providerTable(), dashboardTable(), metricsTable())
+	return slices.Concat(serverTable(metricsPublic), historyTable(), objectTable(), rolloutTable(), bundleTable(), jobTable(), storageTable(), usageTable(), backupTable(), certificateTable(), alertTable(), imageRegistryTable(), clusterTable(), providerTable(), dashboardTable(), metricsTable())
 }
 
 // serverTable is what is about the node that answers.

@@ -315,7 +315,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 
 // hiddenPaths returns the paths that programs must not see: the data directory and files with secrets.
 func (n *Node) hiddenPaths() []string {
-	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles(), n.cfg.AlertSecretFiles())
+	out := slices.Concat([]string{n.cfg.DataDir}, n.cfg.Backup.SecretFiles(), n.cfg.TLSSecretFiles(), n.cfg.AlertSecretFiles(), n.cfg.RegistrySecretFiles())
 	for _, f := range []string{n.cfg.File, n.cfg.Cluster.SecretFile, n.cfg.Cluster.TokenFile} {
 		if f != "" {
 			out = append(out, f)
@@ -362,6 +362,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		Serves: n.router.Knows, TLS: n.tlsStatus, CA: n.peers.Keyring.PEM, Provider: provider, TrustedProxies: trusted,
 		Exec: n.calls.Exec, Jobs: allRuns{n.consensus, n.calls}, Activity: n.activity, Domain: n.cfg.Domain, FromPerson: fromPerson, Mask: n.mask,
 		Seeing: httpapi.Seeing{Usage: n.clusterUsage, Alerts: n.alerts.Alerts}, Receivers: n.alerts, Series: n.usage.cluster.Series,
+		ImageRegistries: n.imageRegistries(),
 	})
 	if err != nil {
 		return err

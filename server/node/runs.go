@@ -43,6 +43,10 @@ func (n *Node) runIsCutOff(r *api.Run) bool {
 }
 
 func (n *Node) executeRun(ctx context.Context, r *api.Run, stdout, stderr io.Writer) (res runner.Result, _ error) {
+	if svc, ok := n.consensus.View().Revision(r.Service, r.Revision); ok && r.Kind == api.RunBuild && svc.Image != "" {
+		built, err := n.pull(ctx, svc, stdout)
+		return runner.Result{Built: built}, err
+	}
 	t, err := taskOf(n.consensus.View(), r)
 	if err != nil {
 		return res, err

@@ -17,6 +17,7 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	if err := n.catchUp(ctx); err != nil {
 		return err
 	}
+	registriesLater := n.declareRegistries(ctx)
 	declareErr := n.declare(ctx)
 	if declareErr != nil && !isTemporary(declareErr) {
 		return declareErr
@@ -67,6 +68,9 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	n.wg.Go(func() { n.certificates.Run(run) })
 	if n.cfg.TLS.Enabled && n.cfg.TLS.ACMEEmail != "" {
 		n.wg.Go(func() { n.certificates.Declare(run, n.cfg.ACME) })
+	}
+	if registriesLater != nil {
+		n.wg.Go(func() { registriesLater(run) })
 	}
 	n.alerts.Declare(run)
 	n.wg.Go(func() { n.alerts.Run(run) })
