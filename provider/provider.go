@@ -20,6 +20,7 @@ import (
 	"github.com/tenement-fleet/tenement/provider/cluster"
 	"github.com/tenement-fleet/tenement/provider/fleet"
 	"github.com/tenement-fleet/tenement/provider/functions"
+	"github.com/tenement-fleet/tenement/provider/imageregistry"
 	"github.com/tenement-fleet/tenement/provider/instance"
 	"github.com/tenement-fleet/tenement/provider/jointoken"
 	"github.com/tenement-fleet/tenement/provider/node"
@@ -67,6 +68,7 @@ func (p *Provider) Resources(context.Context) []func() resource.Resource {
 		backup.New,
 		settings.New,
 		alert.New,
+		imageregistry.New,
 	}
 }
 

@@ -28,6 +28,9 @@ A tenement.toml in the directory declares its services and instances. Without a
 name the command deploys all of them, one after the other. 'ten help push' says
 which files are sent.
 
+--image pulls an image anew, and restarts nothing if it is the same. It creates a
+service that is missing. A path such as ./shop.tar pushes a local image instead.
+
 SERVICE:VERSION starts one instance of that name and waits until it is healthy.
 It runs the promoted revision; with --from or --bundle it alone runs those files.
 The instance gets its weight once it is healthy. The default weight is 100 for a
@@ -41,6 +44,7 @@ type deployment struct {
 	cmd *cobra.Command
 
 	from, bundle, envFile string
+	image                 string
 	weight                int
 	lazy, yes, snapshots  bool
 }
@@ -53,7 +57,7 @@ func (a *app) deployCommand() *cobra.Command {
 		Args:    between(0, 1), ValidArgsFunction: a.completeRestart,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			single := len(args) > 0 && !api.ValidName(args[0])
-			if err := d.checkFlags(single); err != nil {
+			if err := cmp.Or(d.checkFlags(single), d.checkImageFlag(args, single)); err != nil {
 				return refused(cmd, err)
 			}
 			if single && isDirectory(args[0]) && !strings.Contains(args[0], ":") {
@@ -68,6 +72,7 @@ func (a *app) deployCommand() *cobra.Command {
 	flags := d.cmd.Flags()
 	flags.StringVar(&d.from, "from", "", "`directory` to send (default: this one, but none for a VERSION)")
 	flags.StringVar(&d.bundle, "bundle", "", "`digest` of a pushed bundle, instead of a directory; its tenement.toml is not applied")
+	flags.StringVar(&d.image, "image", "", "`name` or path of a container image, instead of a directory")
 	flags.StringVar(&d.envFile, "env-file", "", envFileUsage)
 	flags.BoolVar(&d.lazy, "lazy", false, lazyUsage)
 	flags.BoolVarP(&d.yes, "yes", "y", false, sendSecrets)
@@ -269,6 +274,9 @@ func (d *deployment) roll(ctx context.Context, t *deployTarget) error {
 	}
 	if err == nil && s.Rollout == nil && t.stored != nil && t.stored.Revision == s.Revision {
 		result.Outcome = outcomeUnchanged
+	}
+	if err == nil && s.Rollout != nil && result.Revision != s.Program() { // the pull has found the same image
+		result.Outcome, err = outcomeUnchanged, d.checkAnyWorks(ctx, t.name)
 	}
 	if err == nil && t.stored == nil && len(missing) == 0 {
 		d.tell("note", fmt.Sprintf("%s has no instance yet; 'ten spawn %[1]s:one' starts one", t.name))

@@ -33,6 +33,13 @@ func (d *deployment) targets(ctx context.Context, name string) ([]*deployTarget,
 	if err != nil {
 		return nil, err
 	}
+	if d.image != "" {
+		t, err := d.imageTarget(ctx, name, targets)
+		if err != nil {
+			return nil, err
+		}
+		targets = []*deployTarget{t}
+	}
 	if len(targets) == 0 {
 		if name, err = d.undeclared(name); err != nil {
 			return nil, refused(d.cmd, err)
@@ -83,6 +90,9 @@ func (d *deployment) declared(name string) (targets []*deployTarget, _ error) {
 
 // giveBundle names the bundle in each change. Nothing is pushed if all services run from images.
 func (d *deployment) giveBundle(ctx context.Context, targets []*deployTarget) (err error) {
+	if d.image != "" {
+		return d.giveImage(ctx, targets[0])
+	}
 	digest := ""
 	for _, t := range targets {
 		if t.change.Image != "" || t.change.Service != nil && t.change.Service.Image != "" {

@@ -67,10 +67,13 @@ func (a *app) timeline(entries []api.HistoryEntry) *table {
 }
 
 func revisionTable(revisions []api.Revision) *table {
-	t := &table{columns: []column{{title: "REVISION", right: true}, {title: "STATUS"}, {title: "BUNDLE", optional: true}, {title: "INSTANCES", right: true}}}
+	t := &table{columns: []column{{title: "REVISION", right: true}, {title: "STATUS"}, {title: "BUNDLE", optional: true}, {title: "IMAGE", optional: true, min: 12}, {title: "INSTANCES", right: true}}}
 	for _, r := range revisions {
+		if r.Image != "" {
+			r.Bundle = r.Built
+		}
 		t.rows = append(t.rows, []string{
-			fmt.Sprint(r.Revision), strings.ReplaceAll(string(r.Status), "_", " "), api.ShortDigest(r.Bundle), strconv.Itoa(r.Instances),
+			fmt.Sprint(r.Revision), strings.ReplaceAll(string(r.Status), "_", " "), api.ShortDigest(r.Bundle), r.Image, strconv.Itoa(r.Instances),
 		})
 	}
 	return t

@@ -109,7 +109,10 @@ func (a *app) awaitRollout(ctx context.Context, s *api.Service, p patience) (rol
 		return result, err
 	}
 	result.Outcome, result.Reason = string(outcome.Kind), outcome.Text
-	if ref, err := api.ParseRef(instanceName.FindString(cmp.Or(outcome.Failure, outcome.Text))); err == nil && outcome.Err() != nil {
+	if outcome.Kind == api.HistoryPromoted && s.Rollout.Pulls {
+		result.Revision = outcome.Revision // the former one, if the image is the same
+	}
+	if ref, err := api.ParseRef(instanceName.FindString(cmp.Or(outcome.Failure, outcome.Text))); err == nil && outcome.Err() != nil && ref.Service == s.Name {
 		a.showLastWords(ctx, ref, s.UpdatedAt)
 	}
 	if outcome.Err() == nil && instanceName.MatchString(outcome.Text) { // it names one that still fails

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/runtime/bundle"
+	"github.com/tenement-fleet/tenement/runtime/image"
 )
 
 const sendSecrets = "send files that look like secrets, without asking"
@@ -21,21 +21,30 @@ const sendSecrets = "send files that look like secrets, without asking"
 func (a *app) pushCommand() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
-		Use: "push [DIR]", Short: "Send a directory to the cluster, and start nothing",
+		Use: "push [DIR | IMAGE]", Short: "Send a directory or an image, and start nothing",
 		Long: `Stores a directory in the cluster as a bundle and prints its digest. The command
 sends only what the cluster lacks, so an interrupted push continues where it
 stopped. A bundle that no service uses is removed after an hour.
 
 Everything is sent but .git, what .tenignore names, and a tenement.toml with
-secrets. The command asks before it sends other files that look like secrets.`,
-		Example: "  ten push\n  ten deploy notes --bundle $(ten push ./dist)",
+secrets. The command asks before it sends other files that look like secrets.
+
+IMAGE is an archive of 'docker save', compressed or not, or an OCI layout. A
+service runs it with the digest as its image, and needs no registry.`,
+		Example: "  ten push\n  ten deploy notes --bundle $(ten push ./dist)\n  docker save shop:1.4 | ten push /dev/stdin",
 		Args:    between(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			dir := append(args, ".")[0]
-			if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-				return refused(cmd, &api.FieldError{Field: "DIR", Got: dir, Want: "a directory"})
+			var b *api.Bundle
+			var err error
+			switch {
+			case image.IsLocal(dir):
+				b, err = a.pushImage(cmd.Context(), dir)
+			case isDirectory(dir):
+				b, err = a.push(cmd, dir, yes)
+			default:
+				err = refused(cmd, &api.FieldError{Field: "DIR", Got: dir, Want: "a directory, or the archive of an image"})
 			}
-			b, err := a.push(cmd, dir, yes)
 			if err != nil {
 				return err
 			}
@@ -47,7 +56,7 @@ secrets. The command asks before it sends other files that look like secrets.`,
 }
 
 // push stores a directory in the cluster. Ignore holds further lines for its .tenignore.
-func (a *app) push(cmd *cobra.Command, dir string, yes bool, ignore ...string) (stored *api.Bundle, _ error) {
+func (a *app) push(cmd *cobra.Command, dir string, yes bool, ignore ...string) (*api.Bundle, error) {
 	ctx := cmd.Context()
 	var tree *bundle.Tree
 	err := a.wait("reading "+dir, func() (err error) {
@@ -60,8 +69,13 @@ func (a *app) push(cmd *cobra.Command, dir string, yes bool, ignore ...string) (
 	if err := a.checkTree(cmd, dir, tree, yes); err != nil {
 		return nil, err
 	}
+	return a.pushTree(ctx, dir, tree)
+}
+
+// pushTree sends what was read at dir.
+func (a *app) pushTree(ctx context.Context, dir string, tree *bundle.Tree) (stored *api.Bundle, _ error) {
 	var sent int64
-	err = a.narrate(ctx, "pushing "+dir, func(ctx context.Context, c *client.Client, n *narrator) error {
+	err := a.narrate(ctx, "pushing "+dir, func(ctx context.Context, c *client.Client, n *narrator) error {
 		res, err := bundle.Push(ctx, c, tree, func(p bundle.Progress) {
 			n.say("", fmt.Sprintf("sent %s of %s", roughly(api.Size(p.Done)), roughly(api.Size(p.Total))))
 		})
@@ -130,7 +144,8 @@ restore the files of bundles that were changed or deleted on their disks.`,
 
 func (a *app) bundleTable(all []*api.Bundle) *table {
 	t := &table{columns: []column{
-		{title: "BUNDLE"}, {title: "FILES", right: true, drop: 2}, {title: "SIZE", right: true}, {title: "AGE", right: true}, {title: "NEEDED"}, {title: "SERVERS", min: 7, drop: 1, optional: true},
+		{title: "BUNDLE"}, {title: "FILES", right: true, drop: 2}, {title: "SIZE", right: true}, {title: "AGE", right: true}, {title: "NEEDED"},
+		{title: "IMAGE FOR", drop: 3, optional: true}, {title: "SERVERS", min: 7, drop: 1, optional: true},
 	}}
 	for _, b := range slices.SortedStableFunc(slices.Values(all), func(x, y *api.Bundle) int { return x.CreatedAt.Compare(y.CreatedAt) }) {
 		needed := "no"
@@ -138,7 +153,8 @@ func (a *app) bundleTable(all []*api.Bundle) *table {
 			needed = "yes"
 		}
 		t.rows = append(t.rows, []string{
-			api.ShortDigest(b.Digest), strconv.Itoa(b.Files), roughly(api.Size(b.Size)), ago(a.now().Sub(b.CreatedAt)), needed, cmp.Or(strings.Join(b.Servers, ", "), "none"),
+			api.ShortDigest(b.Digest), strconv.Itoa(b.Files), roughly(api.Size(b.Size)), ago(a.now().Sub(b.CreatedAt)), needed,
+			strings.Join(b.Architectures, ", "), cmp.Or(strings.Join(b.Servers, ", "), "none"),
 		})
 	}
 	return t

@@ -75,6 +75,7 @@ func newRoot(a *app) *cobra.Command {
 		}
 	}
 	add(groupDeploy, a.deployCommand(), a.pushCommand(), a.rolloutCommand(), a.historyCommand(), a.rollbackCommand(), a.envCommand(), a.limitsCommand(), a.bundlesCommand())
+	add(groupDeploy, a.registryCommand())
 	add(groupInstances, a.spawnCommand(), a.stopCommand(), a.removeCommand(), a.restartCommand(), a.migrateCommand(), a.psCommand(), a.healthCommand(),
 		a.weightCommand(), a.routeCommand(), a.logsCommand(), a.execCommand(), a.serviceCommand(), a.fleetCommand(), a.scaleCommand(), a.routesCommand(),
 		a.storageCommand(), a.dataSnapshotCommand())

@@ -112,6 +112,8 @@ var otherWords = map[string][]string{
 	"certs":   {"certificates", "tls", "ssl", "https", "acme"},
 	"alerts":  {"alarms", "notify", "notifications", "receivers"},
 
+	"registry": {"login", "logout", "registries"},
+
 	"ten backup":        {"now", "create", "run", "start"},
 	"ten backup set":    {"init", "setup", "enable"},
 	"ten backup status": {"check", "verify"},

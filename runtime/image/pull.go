@@ -25,6 +25,9 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 )
 
+// TokenUser is Docker's name for the user of a login whose password is an OAuth refresh token.
+const TokenUser = "<token>"
+
 // Registries says how to reach registries. Nothing else does: no file of Docker is read.
 type Registries struct {
 	// Settings are those of the hosts that have any, with their passwords.
@@ -112,7 +115,9 @@ func pullOnce(ctx context.Context, ref reference, settings *api.ImageRegistry, t
 		return nil, err
 	}
 	login := authn.Anonymous
-	if settings.Username != "" {
+	if settings.Username == TokenUser {
+		login = authn.FromConfig(authn.AuthConfig{IdentityToken: settings.Password})
+	} else if settings.Username != "" {
 		login = &authn.Basic{Username: settings.Username, Password: settings.Password}
 	}
 	puller, err := remote.NewPuller(remote.WithTransport(t), remote.WithAuth(login), remote.WithUserAgent("tenement"),
