@@ -37,6 +37,7 @@ type Agent struct {
 	reports   *reports
 	rolls     *rolls
 	pauses    pauses
+	images    images
 	stills    stills
 	commands  commands
 	stirs     stirs

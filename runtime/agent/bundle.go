@@ -15,6 +15,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/contents"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/image"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/venv"
 	"github.com/tenement-fleet/tenement/runtime/driver"
@@ -35,6 +36,13 @@ const copiesDir = ".ten/apps"
 
 const reasonUnbuilt = "waiting for its build"
 
+func whyUnbuilt(svc *api.Service) string {
+	if svc.Image != "" {
+		return "waiting for its image"
+	}
+	return reasonUnbuilt
+}
+
 // stepTimeout bounds the fetch of a bundle, and a snapshot with its migration.
 func stepTimeout(svc *api.Service) time.Duration {
 	return svc.RolloutRules.WithDefaults().Timeout.Std()
@@ -43,7 +51,7 @@ func stepTimeout(svc *api.Service) time.Duration {
 // hasBundle reports whether a program could start without waiting for its files.
 func (a *Agent) hasBundle(ref api.Ref, svc *api.Service) bool {
 	switch {
-	case svc.Bundle == "":
+	case !svc.HasBundle():
 		return true
 	case svc.Unbuilt() || a.cfg.Bundles == nil:
 		return false
@@ -56,14 +64,14 @@ func (a *Agent) hasBundle(ref api.Ref, svc *api.Service) bool {
 
 // appDir returns the directory that a program runs from at a level; "" if its service has no bundle.
 func (a *Agent) appDir(ctx context.Context, ref api.Ref, svc *api.Service, level api.Isolation) (dir string, err error) {
-	if svc.Bundle == "" {
+	if !svc.HasBundle() {
 		return "", nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout(svc))
 	defer cancel()
 	switch {
 	case svc.Unbuilt():
-		return "", api.Errorf(api.CodeConflict, "service %s is %s", svc.Name, reasonUnbuilt)
+		return "", api.Errorf(api.CodeConflict, "service %s is %s", svc.Name, whyUnbuilt(svc))
 	case a.cfg.Bundles == nil:
 		err = errNoBundles
 	case level == api.IsolationProcess:
@@ -155,6 +163,8 @@ type app struct {
 	dir     string // on the node
 	mounted bool   // the program sees it as /app; else where it is
 	dataDir string // the node's, which may lie below a real /app
+	// image is set in place of all these for a service with an image.
+	image *image.Image
 }
 
 func (a *Agent) appAt(dir string, level api.Isolation) app {
@@ -167,7 +177,14 @@ func (a *Agent) appOf(ctx context.Context, ref api.Ref, svc *api.Service, rec *r
 	if rec.Bundle = svc.RunBundle(); dir != "" && rec.Driver == api.IsolationProcess {
 		rec.Copy = filepath.Base(dir)
 	}
-	return a.appAt(dir, rec.Driver), err
+	if svc.Image == "" || err != nil {
+		return a.appAt(dir, rec.Driver), err
+	}
+	img, err := a.images.open(dir, rec.Bundle)
+	if err == nil {
+		rec.StopSignal = int(image.Signal(img.StopSignal))
+	}
+	return app{image: img}, err
 }
 
 // seen returns the bundle's path for the program.
@@ -282,7 +299,7 @@ func (b app) locate(command, workdir string, search []string, root string) strin
 func (s *supervisor) awaitBundle() {
 	svc := s.m.Service
 	if svc.Unbuilt() { // requeue hears of the build's end
-		s.m.Reason = reasonUnbuilt
+		s.m.Reason = whyUnbuilt(svc)
 		return
 	}
 	s.m.Reason = "fetching bundle " + api.ShortDigest(svc.RunBundle())
@@ -297,7 +314,7 @@ func (s *supervisor) awaitBundle() {
 
 // requeue begins the wait of a pending instance anew if it needs other files by now.
 func (s *supervisor) requeue() {
-	if was, now := s.queuedFor, s.m.Service; s.m.Phase == pending && (was.Bundle != now.Bundle || was.RunBundle() != now.RunBundle()) {
+	if was, now := s.queuedFor, s.m.Service; s.m.Phase == pending && (was.Bundle != now.Bundle || was.Image != now.Image || was.RunBundle() != now.RunBundle()) {
 		s.cancelPhase()
 		s.beginPhase()
 		s.m.Reason = ""

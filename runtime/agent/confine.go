@@ -80,7 +80,7 @@ func (a *Agent) isolate(ref api.Ref, svc *api.Service, p place, d driver.Driver,
 	level := d.Name()
 	spec.Data, spec.Socket, spec.Hidden = p.dataDir, p.socketDir, a.cfg.Hidden
 	spec.Network, spec.Memory, spec.Pids = svc.NetworkOrHost(), svc.MemoryLimit, limits.Pids(svc, level)
-	if level != api.IsolationProcess {
+	if level != api.IsolationProcess && spec.Image == nil {
 		spec.Root = svc.Rootfs
 	}
 	for _, m := range svc.Mounts {
@@ -90,7 +90,7 @@ func (a *Agent) isolate(ref api.Ref, svc *api.Service, p place, d driver.Driver,
 	if level != api.IsolationProcess && !within(p.socket, spec) {
 		return &api.FieldError{Field: "socket", Got: p.socket, Want: "a path in its data directory or in a mount that it may write to"}
 	}
-	if _, confined := d.(driver.Confiner); confined && !driver.Contains(spec.Data, spec.Dir) {
+	if _, confined := d.(driver.Confiner); confined && spec.Image == nil && !driver.Contains(spec.Data, spec.Dir) {
 		spec.Writable, spec.Repository = svc.Writable, repository(svc, spec)
 	}
 	var err error

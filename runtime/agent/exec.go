@@ -142,6 +142,9 @@ func (a *Agent) prepareCommand(ctx context.Context, c *command, t Task) (*execut
 	c.usesData.Store(true)
 	a.changes.touch(c.ref)
 	p.app = bundle
+	if running, _ := a.liveProgramOf(ctx, c.ref); running.run != nil { // after an error the start fails too
+		p.beside = &running.handle
+	}
 	return x, x.plan(p, t)
 }
 
@@ -207,6 +210,9 @@ func (a *Agent) lockStarts(ctx context.Context, ref api.Ref, job bool) (port int
 // commandSpec is [Agent.spec] with a command in the program's place. If the program is in a bin directory
 // outside PATH, that directory comes first: python3 is then the one of the service's virtual environment.
 func (a *Agent) commandSpec(ref api.Ref, svc *api.Service, p place, t Task) (driver.Spec, error) {
+	if p.app.image != nil {
+		return imageCommandSpec(ref, svc, p, t)
+	}
 	program, _ := a.spec(ref, svc, p, "") // the command may be meant to install a missing program
 	changed := *svc
 	changed.Command, changed.Env = t.Command[0], map[string]string{}

@@ -111,7 +111,7 @@ func (x *execution) start(ctx context.Context) (proc driver.Process, err error) 
 	}
 	rec.Handle = new(proc.Handle())
 	a.logError("command not recorded", x.ref, a.records.Save(rec))
-	if d, ok := x.drv.(driver.Refresher); ok {
+	if d, ok := x.drv.(driver.Refresher); ok && spec.Image == nil {
 		d.Refresh(ctx, proc.Handle(), func(err error) { a.logError("a command does not see its directory change", x.ref, err) })
 	}
 	return proc, nil

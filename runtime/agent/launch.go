@@ -33,6 +33,8 @@ type run struct {
 	refusal   string // see supervisor.refusal
 	unhealthy string // why the program of a trial has not passed its check
 
+	commandChecks commandChecks
+
 	// An adopted run has none of these.
 	svc   *api.Service
 	spec  driver.Spec
@@ -69,7 +71,7 @@ func (s *supervisor) do(a action, ev event) {
 	case doDrain:
 		s.drain()
 	case doTerminate:
-		s.signal("terminate", s.run.proc.Terminate)
+		s.signal("terminate", s.terminate)
 	case doKill:
 		s.signal("kill", s.run.proc.Kill)
 	case doPutAway:
@@ -286,7 +288,7 @@ func (s *supervisor) await() {
 			}
 		}
 		if err == nil && rec.Trial {
-			err = s.judge(ctx, r, svc, rec.Program, ep)
+			err = s.judge(ctx, r, svc, rec, ep)
 		}
 		return func() {
 			if err != nil { // startup_timeout does the rest
@@ -323,9 +325,12 @@ func (s *supervisor) checkIn(d time.Duration) {
 }
 
 func (s *supervisor) check() {
-	r, ep, path := s.run, *s.run.rec.Endpoint, s.m.Service.Health
+	r, rec, svc := s.run, s.run.rec, s.m.Service
 	s.during(func(ctx context.Context) func() {
-		err := s.checkThawed(ctx, r, ep, path)
+		err := s.checkThawed(ctx, r, *rec.Endpoint, svc.Health)
+		if err == nil {
+			err = s.agent.checkByCommand(ctx, r, svc, rec)
+		}
 		hits, hindered := s.agent.cfg.Limits.Hits(s.ref), s.agent.cfg.Hindrance(s.ref)
 		return func() {
 			s.hindered = joinReasons(hindered, s.refusal())
@@ -438,6 +443,7 @@ func (a *Agent) putAway(ref api.Ref, r *run, purge, removed bool) {
 	}
 	a.logError("data not restored", ref, a.undoEnded(ref))
 	if removed {
+		a.logError("writable layer not removed", ref, a.removeLayer(ref))
 		a.logError("half fetched data not removed", ref, a.transfers.forget(a.ctx, ref))
 		a.logError("socket not removed", ref, a.removeSocketDir(ref))
 	}

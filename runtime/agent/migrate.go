@@ -24,7 +24,7 @@ type migrated struct {
 }
 
 func migratedBy(svc *api.Service) migrated {
-	sum := sha256.Sum256([]byte(svc.Bundle + svc.Migrate))
+	sum := sha256.Sum256([]byte(svc.Bundle + svc.Image + svc.Migrate))
 	return migrated{Created: svc.CreatedAt.UnixMilli(), Revision: svc.Program(), Sum: fmt.Sprintf("%x", sum[:8])}
 }
 

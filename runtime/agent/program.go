@@ -18,11 +18,12 @@ import (
 	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/image"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
 
 // defaultPath is where programs are looked for when ten itself has no PATH.
-const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+const defaultPath = image.DefaultPath
 
 // specSum identifies what a program is started from: a change of it needs a restart to
 // take effect, a change of any other field of the service applies at once. Fields that
@@ -51,10 +52,13 @@ func specSum(svc *api.Service) string {
 		Port        int      `json:",omitempty"`
 		Writable    []string `json:",omitempty"`
 		Bundle      string   `json:",omitempty"`
+		User        string   `json:",omitempty"`
+		Layer       bool     `json:",omitempty"`
 	}{
 		svc.Command, svc.Args, svc.Workdir, svc.Env, svc.Socket, svc.Isolation,
 		svc.IsolationFallbacks, svc.Mounts, svc.Network, svc.CPULimit, svc.PidsLimit, svc.IOLimit, svc.MemoryLimit,
 		svc.CPUShares, svc.Kernel, svc.Rootfs, svc.Memory, svc.VCPUs, svc.VsockPort, svc.Port, svc.Writable, svc.RunBundle(),
+		svc.User, svc.WritableRoot,
 	})
 	if err != nil {
 		return "" // can't be: nothing in it refuses to be encoded
@@ -130,6 +134,8 @@ type place struct {
 	socket    string
 	pinned    string // the socket's path without a link that was not made by who runs the node
 	short     []form // what stands for dataDir besides {data_dir}
+	// beside is the running program, for a command; nil if none runs.
+	beside *driver.Handle
 }
 
 // prepare makes the directories of a run and gets a former run's socket out of the way.
@@ -214,6 +220,9 @@ func (a *Agent) removeSocketDir(ref api.Ref) error {
 
 // spec is the program as the driver is to start it, but for its output.
 func (a *Agent) spec(ref api.Ref, svc *api.Service, p place, start string) (driver.Spec, error) {
+	if p.app.image != nil {
+		return imageSpec(ref, svc, p, start)
+	}
 	svc = p.app.displace(svc)
 	expand := func(text string) string { return p.expand(ref, text) }
 	env := a.environment(ref, svc, p, expand)

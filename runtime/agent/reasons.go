@@ -58,6 +58,9 @@ func (s *supervisor) program() diagnose.Program {
 			p.Spec = driver.Spec{Dir: svc.Workdir, Writable: svc.Writable, Hidden: s.agent.cfg.Hidden}
 			p.Unseen = func(driver.Spec, string) string { return "" }
 		}
+		if s.run.svc == nil && svc.Image != "" {
+			p.Spec.Image = &driver.Image{}
+		}
 	}
 	files := s.run.spec
 	if s.run.svc == nil && svc.Bundle != "" && s.agent.hasBundle(s.ref, svc) {
@@ -133,7 +136,7 @@ func (s *supervisor) whyLate() string {
 //nolint:contextcheck // the work lasts as long as the run, not as long as a caller
 func (s *supervisor) refreshView() {
 	d, ok := s.agent.cfg.Drivers[s.run.rec.Driver].(driver.Refresher)
-	if !ok {
+	if !ok || s.m.Service.Image != "" {
 		return
 	}
 	ctx, cancel := context.WithCancel(s.agent.ctx)

@@ -137,7 +137,7 @@ func (h *hold) freezeAll(ctx context.Context) error {
 			}
 		}
 	}
-	p, err := h.program(ctx)
+	p, err := h.liveProgramOf(ctx, h.ref)
 	if p.run == nil {
 		return err
 	}
@@ -159,10 +159,10 @@ type liveProgram struct {
 	handle driver.Handle
 }
 
-func (h *hold) program(ctx context.Context) (liveProgram, error) {
-	h.mu.Lock()
-	s := h.supervisors[h.ref]
-	h.mu.Unlock()
+func (a *Agent) liveProgramOf(ctx context.Context, ref api.Ref) (liveProgram, error) {
+	a.mu.Lock()
+	s := a.supervisors[ref]
+	a.mu.Unlock()
 	answer := make(chan liveProgram, 1)
 	if s == nil || !s.post(func() {
 		if s.run != nil && s.run.proc != nil {
@@ -170,7 +170,7 @@ func (h *hold) program(ctx context.Context) (liveProgram, error) {
 		}
 		close(answer)
 	}) {
-		return liveProgram{}, h.ctx.Err() // a closing agent has let go of its programs
+		return liveProgram{}, a.ctx.Err() // a closing agent has let go of its programs
 	}
 	select {
 	case p := <-answer:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/contents"
+	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 )
 
 // Snapshots copies and restores the data of instances that do not run.
@@ -29,7 +30,7 @@ type RevisionGate interface {
 }
 
 // deployed reports whether the first start of each revision of a service is a trial; see DESIGN.md.
-func deployed(svc *api.Service) bool { return svc.Bundle != "" || svc.Migrate != "" }
+func deployed(svc *api.Service) bool { return svc.HasBundle() || svc.Migrate != "" }
 
 // unpromoted reports whether a rollout may still take the revision back.
 func unpromoted(svc *api.Service) bool {
@@ -304,7 +305,7 @@ func (s *supervisor) fitting() fitting {
 
 // judge returns nil once the program of a trial has passed its health check, and that is on disk. It
 // goes on until ctx ends, and tells the supervisor what is in the way.
-func (s *supervisor) judge(ctx context.Context, r *run, svc *api.Service, revision uint64, ep api.Endpoint) error {
+func (s *supervisor) judge(ctx context.Context, r *run, svc *api.Service, rec records.Record, ep api.Endpoint) error {
 	a := s.agent
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 2*firstRecheck) {
 		var err error
@@ -313,10 +314,13 @@ func (s *supervisor) judge(ctx context.Context, r *run, svc *api.Service, revisi
 			err = a.cfg.Checker.Check(ctx, s.ref, ep, svc.Health)
 		}
 		if err == nil {
+			err = a.passesCommand(ctx, svc, rec)
+		}
+		if err == nil {
 			err = a.withData(ctx, s.ref, func() error { return a.pass(s.ref, svc) })
 		}
 		if err == nil {
-			a.logError("revision not noted", s.ref, a.changes.setRan(s.ref, revision))
+			a.logError("revision not noted", s.ref, a.changes.setRan(s.ref, rec.Program))
 			return nil
 		}
 		s.post(func() { r.unhealthy = err.Error() })

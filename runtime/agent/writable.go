@@ -20,6 +20,9 @@ var fileSuffixes = []string{".db", ".sqlite", ".sqlite3", ".json", ".log"}
 
 // seedWritable copies each entry of writable that the data directory lacks from the working directory.
 func (a *Agent) seedWritable(svc *api.Service, p place, spec *driver.Spec) error {
+	if spec.Image != nil {
+		return a.seedImage(svc, p, spec)
+	}
 	names, copied := spec.Writable, !p.app.mounted && driver.Contains(p.app.dir, spec.Dir)
 	if copied {
 		names = svc.Writable

@@ -78,6 +78,8 @@ type Spec struct {
 	Hidden []string
 	// Root is a directory to be seen as /; empty: the node's system directories.
 	Root string
+	// Image is set if Root is the tree of a container image.
+	Image *Image
 	// Network is the network that it is on; empty is the node's.
 	Network api.Network
 	// Net is the network namespace that it joins on a private network. It stays the caller's to close.

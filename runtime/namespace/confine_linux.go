@@ -17,7 +17,6 @@ import (
 
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/launch"
-	"github.com/tenement-fleet/tenement/runtime/driver/rootfs"
 )
 
 // forbidden are system calls that no service needs and by which kernels have been taken over. They
@@ -133,46 +132,58 @@ func lastCapability() uintptr {
 
 // confine returns the steps that take powers from a program. The filter comes last: it forbids some of
 // the calls before it.
-func (d *Driver) confine(spec driver.Spec, root *rootfs.Tree) []launch.Step {
-	steps := []launch.Step{noNewPrivileges()}
-	for c := uintptr(0); c <= d.lastCapability; c++ {
-		steps = append(steps, launch.Syscall("drop capability "+strconv.Itoa(int(c)), unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, c, 0, 0, 0)) //nolint:gosec // some forty
-	}
-	if spec.UID != 0 {
-		uid, gid := uintptr(spec.UID), uintptr(spec.GID)
-		if spec.Pids > 0 { // for its user alone, which has no other processes
-			steps = append(steps, limit("limit processes", unix.RLIMIT_NPROC, uint64(spec.Pids)))
-		}
-		for fd, f := range map[uintptr]*os.File{1: spec.Stdout, 2: spec.Stderr} {
-			if isPipe(f) { // or the program could not open /dev/stdout
-				steps = append(steps, launch.Syscall("hand over output", unix.SYS_FCHOWN, fd, uid, gid))
-			}
-		}
-		steps = append(steps,
-			launch.Syscall("leave ten's groups", unix.SYS_SETGROUPS, 0, 0),
-			launch.Syscall("become group "+strconv.Itoa(spec.GID), unix.SYS_SETRESGID, gid, gid, gid),
-			launch.Syscall("become user "+strconv.Itoa(spec.UID), unix.SYS_SETRESUID, uid, uid, uid),
-		)
-	}
+func (d *Driver) confine(spec driver.Spec, w writable, users *os.File) []launch.Step {
+	steps := append([]launch.Step{noNewPrivileges()}, d.become(spec, users)...)
 	header, none := &unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}, new([2]unix.CapUserData)
-	steps = append(steps, d.landlock(spec, root)...)
+	steps = append(steps, d.landlock(spec, w)...)
 	steps = append(steps,
 		launch.Syscall("drop capabilities", unix.SYS_CAPSET, uintptr(unsafe.Pointer(header)), uintptr(unsafe.Pointer(none))).Keep(header).Keep(none), //nolint:gosec // audited: memory that the step keeps alive
 	)
 	if d.user { // it has it from process 1
 		return steps
 	}
-	return append(steps, d.filterCalls())
+	return append(steps, filterBy(d.filter))
+}
+
+// become returns the steps by which a program loses root and all capabilities that it could ever get.
+// With users it enters that user namespace.
+func (d *Driver) become(spec driver.Spec, users *os.File) (steps []launch.Step) {
+	uid, gid := spec.UID, spec.GID
+	if uid != 0 {
+		if spec.Pids > 0 { // for its user alone, which has no other processes
+			steps = append(steps, limit("limit processes", unix.RLIMIT_NPROC, uint64(spec.Pids)))
+		}
+		for fd, f := range map[uintptr]*os.File{1: spec.Stdout, 2: spec.Stderr} {
+			if isPipe(f) { // or the program could not open /dev/stdout
+				steps = append(steps, launch.Syscall("hand over output", unix.SYS_FCHOWN, fd, uintptr(uid), uintptr(gid)))
+			}
+		}
+		steps = append(steps, launch.Syscall("leave ten's groups", unix.SYS_SETGROUPS, 0, 0))
+	}
+	if users != nil { // before the capabilities go: it brings them all back
+		steps = append(steps, launch.Syscall("enter user namespace", unix.SYS_SETNS, users.Fd(), unix.CLONE_NEWUSER))
+		uid, gid = spec.Image.User.UID, spec.Image.User.GID
+	}
+	for c := uintptr(0); c <= d.lastCapability; c++ {
+		steps = append(steps, launch.Syscall(fmt.Sprintf("drop capability %d", c), unix.SYS_PRCTL, unix.PR_CAPBSET_DROP, c, 0, 0, 0))
+	}
+	if spec.UID == 0 {
+		return steps
+	}
+	return append(steps,
+		launch.Syscall(fmt.Sprintf("become group %d", gid), unix.SYS_SETRESGID, uintptr(gid), uintptr(gid), uintptr(gid)),
+		launch.Syscall(fmt.Sprintf("become user %d", uid), unix.SYS_SETRESUID, uintptr(uid), uintptr(uid), uintptr(uid)),
+	)
 }
 
 func noNewPrivileges() launch.Step {
 	return launch.Syscall(stepPrivileges, unix.SYS_PRCTL, unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
 }
 
-// filterCalls has the kernel judge the system calls of a process and of all that it starts.
-func (d *Driver) filterCalls() launch.Step {
-	program := &unix.SockFprog{Len: uint16(len(d.filter)), Filter: (*unix.SockFilter)(unsafe.Pointer(&d.filter[0]))}                                    //nolint:gosec // audited: of one layout; some hundred
-	return launch.Syscall(stepFilter, unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(program))).Keep(program).Keep(d.filter) //nolint:gosec // audited: memory that the step keeps alive
+// filterBy has the kernel judge the system calls of a process and of all that it starts.
+func filterBy(filter []bpf.RawInstruction) launch.Step {
+	program := &unix.SockFprog{Len: uint16(len(filter)), Filter: (*unix.SockFilter)(unsafe.Pointer(&filter[0]))}                                      //nolint:gosec // audited: of one layout; some hundred
+	return launch.Syscall(stepFilter, unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, 0, uintptr(unsafe.Pointer(program))).Keep(program).Keep(filter) //nolint:gosec // audited: memory that the step keeps alive
 }
 
 // forbidCores keeps crashes from leaving the program's memory, and its secrets, on the node.

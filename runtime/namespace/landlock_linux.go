@@ -10,7 +10,6 @@ import (
 
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/driver/launch"
-	"github.com/tenement-fleet/tenement/runtime/driver/rootfs"
 )
 
 // Landlock is a second lock behind the read-only mounts: a program that gets round them
@@ -39,12 +38,14 @@ const (
 	pathFD  = 4
 )
 
+// writable is where a program may write.
+type writable struct{ directories, files []string }
+
 // landlock lets a program write only in its own directories and to its output.
-func (d *Driver) landlock(spec driver.Spec, root *rootfs.Tree) []launch.Step {
+func (d *Driver) landlock(spec driver.Spec, w writable) []launch.Step {
 	if d.landlockVersion < leastLandlock {
 		return nil
 	}
-	directories, files := root.Writable()
 	rules := &unix.LandlockRulesetAttr{Handled_access_fs: writing}
 	size := unsafe.Sizeof(rules.Handled_access_fs)
 	if d.landlockVersion >= 6 { // what it connects to by abstract sockets, and signals
@@ -65,8 +66,8 @@ func (d *Driver) landlock(spec driver.Spec, root *rootfs.Tree) []launch.Step {
 			steps = append(steps, launch.OpenPath(what, p), allow(what, access, pathFD), launch.CloseFrom(pathFD))
 		}
 	}
-	below(writing, append([]string{"/dev", "/proc"}, directories...)...)
-	below(unix.LANDLOCK_ACCESS_FS_WRITE_FILE, files...) // the rest is for directories
+	below(writing, append([]string{"/dev", "/proc"}, w.directories...)...)
+	below(unix.LANDLOCK_ACCESS_FS_WRITE_FILE, w.files...) // the rest is for directories
 	for fd, f := range []*os.File{1: spec.Stdout, 2: spec.Stderr} {
 		if isPipe(f) && !anonymous(f) || f != nil && spec.Terminal { // or the program could not open /dev/stdout
 			steps = append(steps, allow("allow to open output", unix.LANDLOCK_ACCESS_FS_WRITE_FILE, int32(fd)))

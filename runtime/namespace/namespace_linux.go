@@ -101,16 +101,20 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 	if d.err != nil {
 		return unsupported(d.err, "")
 	}
+	cfg.Namespaces = d.flags(spec)
+	cfg.Init = d.init
+	cfg.InitArgs = []string{"ten: " + spec.Ref.String()}
+	cfg.InitEnv = []string{driver.EnvStart + "=" + spec.Start}
+	if spec.Image != nil {
+		return d.prepareImage(spec, cfg)
+	}
 	root, err := rootfs.Plan(spec, true)
 	if err != nil {
 		return err
 	}
-	cfg.Namespaces = d.flags(spec)
-	cfg.Setup = d.setup(spec, root)
-	cfg.Confine = d.confine(spec, root)
-	cfg.Init = d.init
-	cfg.InitArgs = []string{"ten: " + spec.Ref.String()}
-	cfg.InitEnv = []string{driver.EnvStart + "=" + spec.Start}
+	var w writable
+	w.directories, w.files = root.Writable()
+	cfg.Setup, cfg.Confine = d.setup(spec, root), d.confine(spec, w, nil)
 	return nil
 }
 
@@ -141,8 +145,8 @@ const (
 // directory that every node has and of which no program sees anything.
 const stage = "/sys"
 
-// setup makes what the program will see.
-func (d *Driver) setup(spec driver.Spec, root *rootfs.Tree) []launch.Step {
+// separate completes the program's namespaces.
+func (d *Driver) separate(spec driver.Spec) []launch.Step {
 	var steps []launch.Step
 	if d.user {
 		uid, gid := os.Geteuid(), os.Getegid()
@@ -159,19 +163,23 @@ func (d *Driver) setup(spec driver.Spec, root *rootfs.Tree) []launch.Step {
 	if spec.Network == api.NetworkNone {
 		steps = append(steps, launch.LoopbackUp("set up loopback"))
 	}
-	steps = append(steps, launch.Mount(stepPropagate, "", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+	return append(steps, launch.Mount(stepPropagate, "", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+}
+
+// setup makes what the program will see.
+func (d *Driver) setup(spec driver.Spec, root *rootfs.Tree) []launch.Step {
 	options := ""
 	if spec.UID != 0 { // its processes only; without a user of its own there is nobody to hide from
 		options = "hidepid=2"
 	}
-	steps = append(append(steps, root.Steps(stage)...),
+	steps := append(append(d.separate(spec), root.Steps(stage)...),
 		launch.Mount(stepProc, "proc", stage+"/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, options),
 		launch.EnterRoot(stepEnter, stage),
 		launch.SetMount(rootfs.StepProtect+" /", "/", unix.MOUNT_ATTR_RDONLY, false),
 		forbidCores(), // before the filter, which keeps it so
 	)
 	if d.user { // process 1 is the program's own user then, which could have it make calls
-		steps = append(steps, noNewPrivileges(), d.filterCalls())
+		steps = append(steps, noNewPrivileges(), filterBy(d.filter))
 	}
 	return steps
 }

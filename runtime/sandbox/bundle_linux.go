@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -44,15 +45,11 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 			return fmt.Errorf("execute %s: %q holds a NUL byte: %w", spec.Path, text, syscall.EINVAL)
 		}
 	}
-	if err := startable(spec); err != nil {
-		return err
-	}
-	root, err := rootfs.Plan(spec, false)
+	config, mounts, err := d.root(spec, cfg)
 	if err != nil {
 		return err
 	}
-	directories, files := root.Writable()
-	text, err := json.Marshal(d.config(spec, append(directories, files...)))
+	text, err := json.Marshal(config)
 	if err != nil {
 		return fmt.Errorf("write bundle: %w", err)
 	}
@@ -69,6 +66,9 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 		"--root=" + bundle + "/state", "--log=" + newsFile, "--network=" + string(network), "--host-uds=" + sockets,
 		"--ignore-cgroups", "--overlay2=none", "--host-settings=ignore", "run", "--bundle=" + bundle, "ten",
 	}
+	if spec.Image != nil { // its volumes and sockets are part of its root, which commands share
+		cfg.Args = slices.Insert(cfg.Args, slices.Index(cfg.Args, "run"), "--file-access=shared", "--host-uds=all")
+	}
 	cfg.Env = []string{"PATH=" + os.Getenv("PATH"), driver.EnvStart + "=" + spec.Start}
 	cfg.Namespaces = unix.CLONE_NEWPID | unix.CLONE_NEWNS
 	cfg.Setup = append([]launch.Step{
@@ -78,7 +78,7 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 		launch.MakeFile(bundle+"/config.json", string(text)),
 		launch.MakeFile(newsFile, ""),
 		launch.MakeDir(rootDir, 0o755),
-	}, root.Steps(rootDir)...)
+	}, mounts...)
 	if os.Geteuid() != 0 {
 		cfg.Namespaces |= unix.CLONE_NEWUSER
 		cfg.Setup = append(becomeRoot(), cfg.Setup...)
@@ -87,6 +87,30 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 	cfg.InitArgs = []string{"ten: " + spec.Ref.String()}
 	cfg.InitEnv = []string{driver.EnvStart + "=" + spec.Start}
 	return nil
+}
+
+// root returns the bundle's config.json, and the steps that make its root directory.
+func (d *Driver) root(spec driver.Spec, cfg *launch.Config) (*specs.Spec, []launch.Step, error) {
+	if spec.Image != nil {
+		img, err := rootfs.AssembleImage(spec, rootfs.ImageOptions{Kernel: true, At: rootDir})
+		if err != nil {
+			return nil, nil, err
+		}
+		cfg.Files, spec.Path = append(cfg.Files, img.Mounts), img.Path
+		c := d.config(spec, nil)
+		// The node's mounts say what is writable. runsc would follow the image's links to further mounts as root.
+		c.Root.Readonly = false
+		return c, []launch.Step{launch.Attach(rootfs.StepRoot, img.Mounts, rootDir)}, nil
+	}
+	if err := startable(spec); err != nil {
+		return nil, nil, err
+	}
+	root, err := rootfs.Plan(spec, false)
+	if err != nil {
+		return nil, nil, err
+	}
+	directories, files := root.Writable()
+	return d.config(spec, append(directories, files...)), root.Steps(rootDir), nil
 }
 
 // startable returns the error that the kernel would return for a program that can't be started. That
@@ -136,6 +160,7 @@ func (d *Driver) config(spec driver.Spec, writable []string) *specs.Spec {
 	if limit, ok := nofile.Original(); ok {
 		c.Process.Rlimits = []specs.POSIXRlimit{{Type: "RLIMIT_NOFILE", Soft: limit.Soft, Hard: limit.Hard}}
 	}
+	c.Mounts = []specs.Mount{{Type: "tmpfs", Source: "shm", Destination: "/dev/shm", Options: []string{"mode=1777"}}} // gVisor's own is root's alone
 	for _, path := range writable {
 		c.Mounts = append(c.Mounts, specs.Mount{Type: "bind", Source: rootDir + path, Destination: path, Options: []string{"rbind", "rw"}})
 	}

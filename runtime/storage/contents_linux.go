@@ -34,6 +34,10 @@ const (
 	MigratedSize = 256
 )
 
+// LayerDir is in the data directory of an instance whose image has a writable layer. It does not count
+// as data.
+const LayerDir = ".ten-layer"
+
 // isCacheName reports whether a directory of that name holds what a program can make again.
 func isCacheName(name string) bool {
 	return name == ".cache" || name == "__pycache__" || name == "lost+found"
@@ -44,7 +48,7 @@ func isCacheName(name string) bool {
 const cacheTag = "Signature: 8a477f597d28d172789f06886806bc55"
 
 func isCache(e tree.Entry) bool {
-	if isCacheName(e.Name) {
+	if isCacheName(e.Name) || e.Path == LayerDir {
 		return true
 	}
 	f, err := e.Dir.OpenFile(e.Name+"/CACHEDIR.TAG", os.O_RDONLY|unix.O_NONBLOCK, 0) // a FIFO would be waited for

@@ -63,6 +63,12 @@ func Run(t *testing.T, cfg Config) {
 		{"recover after ten was killed", s.recoverAfterKill, true},
 		{"terminate a recovered program", s.terminateRecovered, true},
 		{"what is left of a group", s.leftovers, true},
+		{"image root", s.imageRoot, true},
+		{"image user", s.imageUser, true},
+		{"image layer", s.imageLayer, true},
+		{"image beside", s.imageBeside, true},
+		{"image links", s.imageLinks, true},
+		{"image errors", s.imageErrors, true},
 	} {
 		t.Run(strings.ReplaceAll(c.name, " ", "-"), func(t *testing.T) {
 			if c.real && cfg.Simulated {

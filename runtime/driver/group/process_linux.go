@@ -60,22 +60,24 @@ func (p *process) Done() <-chan struct{} { return p.done }
 // Exit implements driver.Process.
 func (p *process) Exit() driver.Exit { return p.exit }
 
-// Terminate implements driver.Process. A stopped process is continued, so that it can
-// act on the signal.
-func (p *process) Terminate() error {
+// Terminate implements driver.Process.
+func (p *process) Terminate() error { return p.Signal(unix.SIGTERM) }
+
+// Signal implements driver.Signaler. A stopped process is continued, so that it can act on the signal.
+func (p *process) Signal(sig syscall.Signal) error {
 	if p.cfg.Target != nil {
-		if done, err := p.terminateTarget(); done {
+		if done, err := p.signalTarget(sig); done {
 			return err
 		}
 	}
-	if err := p.signal(unix.SIGTERM); err != nil {
+	if err := p.signal(sig); err != nil {
 		return err
 	}
 	return p.signal(unix.SIGCONT)
 }
 
-// terminateTarget is Terminate for the one process that Config.Target finds, if it does.
-func (p *process) terminateTarget() (done bool, err error) {
+// signalTarget is Signal for the one process that Config.Target finds, if it does.
+func (p *process) signalTarget(first syscall.Signal) (done bool, err error) {
 	pid := p.cfg.Target(p.handle.PID)
 	if pid == 0 {
 		return false, nil
@@ -90,7 +92,7 @@ func (p *process) terminateTarget() (done bool, err error) {
 	if closed := p.conn.Control(func(fd uintptr) { alive = !ended(int(fd)) }); closed != nil || !same || !alive {
 		return false, nil //nolint:nilerr // ended meanwhile
 	}
-	for _, sig := range []unix.Signal{unix.SIGTERM, unix.SIGCONT} {
+	for _, sig := range []unix.Signal{first, unix.SIGCONT} {
 		if err := unix.PidfdSendSignal(pidfd, sig, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 			return true, fmt.Errorf("send %s to process %d: %w", unix.SignalName(sig), pid, err)
 		}

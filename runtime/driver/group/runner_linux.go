@@ -67,7 +67,7 @@ func (r *Runner) start(ctx context.Context, spec driver.Spec) (*process, error) 
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	if !filepath.IsAbs(spec.Path) {
+	if !filepath.IsAbs(spec.Path) && spec.Image == nil {
 		return nil, fmt.Errorf("execute %q: not an absolute path", spec.Path)
 	}
 	cfg := launch.Config{
@@ -76,6 +76,11 @@ func (r *Runner) start(ctx context.Context, spec driver.Spec) (*process, error) 
 		Stdout: spec.Stdout, Stderr: spec.Stderr, Cgroup: spec.Cgroup,
 		Stdin: spec.Stdin, Attached: spec.Attached, Terminal: spec.Terminal,
 	}
+	defer func() {
+		for _, f := range cfg.Files {
+			_ = f.Close() // mounts and namespaces
+		}
+	}()
 	if r.cfg.Prepare != nil {
 		if err := r.cfg.Prepare(spec, &cfg); err != nil {
 			return nil, err

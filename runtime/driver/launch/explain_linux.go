@@ -29,10 +29,10 @@ func refusal(path string) syscall.Errno {
 		errno, _ := errors.AsType[syscall.Errno](err)
 		return errno
 	}
-	if info.IsDir() || info.Mode()&0o111 == 0 {
+	if !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 		return syscall.EACCES
 	}
-	f, err := os.Open(path) //nolint:gosec // the program that the caller wants to run
+	f, err := openProgram(path)
 	if err != nil {
 		return 0 // may be executed all the same
 	}
@@ -83,7 +83,7 @@ func explainExec(path string, errno syscall.Errno) error {
 // InterpreterOf returns the program that the kernel runs a file with: what its #! line
 // or, in a dynamically linked ELF file, its program header names. "" for none.
 func InterpreterOf(path string) string {
-	f, err := os.Open(path) //nolint:gosec // the program that the caller wants to run
+	f, err := openProgram(path)
 	if err != nil {
 		return ""
 	}
@@ -111,4 +111,17 @@ func InterpreterOf(path string) string {
 		}
 	}
 	return ""
+}
+
+// openProgram does not wait for a FIFO that has taken the program's place.
+func openProgram(path string) (*os.File, error) {
+	fd, err := syscall.Open(path, syscall.O_RDONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), path)
+	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, errors.Join(syscall.EACCES, f.Close())
+	}
+	return f, nil
 }

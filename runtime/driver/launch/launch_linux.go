@@ -44,6 +44,8 @@ type Config struct {
 	// Setup prepares what the program will see; Confine takes away what it must not be
 	// able to do, and so comes last.
 	Setup, Confine []Step
+	// Files are what the steps need open. Whoever has filled the Config closes them after the start.
+	Files []*os.File
 }
 
 // Child is a program that has been executed.
@@ -76,7 +78,7 @@ func Start(cfg Config) (Child, error) {
 		return Child{}, fmt.Errorf("open null device: %w", err)
 	}
 	defer null.Close() //nolint:errcheck // nothing was written
-	p := plan{steps: slices.Concat(cfg.lead(), []Step{defaultSignals(), closeAll(), withoutLowPorts()}, cfg.Setup, []Step{enter(cfg.Dir)})}
+	p := plan{steps: slices.Concat(cfg.lead(), []Step{defaultSignals(), closeAll(), withoutLowPorts()}, cfg.Setup, []Step{Enter(cfg.Dir)})}
 	if cfg.Init != nil {
 		s, e := cfg.Init.spawn(cfg.InitArgs, cfg.InitEnv)
 		p.steps, p.init = append(p.steps, s), e

@@ -194,7 +194,8 @@ func stream(from *os.File, to int) Step {
 	return s
 }
 
-func enter(dir string) Step {
+// Enter makes a directory the working directory.
+func Enter(dir string) Step {
 	s := Step{what: "enter working directory " + dir}
 	s.call(unix.SYS_CHDIR, s.text(dir))
 	return s

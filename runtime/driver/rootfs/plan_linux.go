@@ -48,6 +48,15 @@ func room(limit, machine api.Size) api.Size {
 	return max(limit, 16*api.MiB)
 }
 
+// scratchSize is room as the option of a mount.
+func scratchSize(spec driver.Spec) (string, error) {
+	var machine unix.Sysinfo_t
+	if err := unix.Sysinfo(&machine); err != nil {
+		return "", fmt.Errorf("look at the machine's memory: %w", err)
+	}
+	return strconv.FormatInt(int64(room(spec.Memory, api.Size(uint64(machine.Totalram)*uint64(machine.Unit)))), 10), nil
+}
+
 // system returns the part of a root directory that all programs have in common.
 func system() (*Tree, error) {
 	t := &Tree{kind: memory, options: "mode=755,size=1m"}
@@ -200,12 +209,11 @@ func (t *Tree) mount(spec driver.Spec, m driver.Mount) error {
 
 // addKernel adds devices, places for temporary files, and who there is.
 func (t *Tree) addKernel(spec driver.Spec, devices bool) error {
-	var machine unix.Sysinfo_t
-	if err := unix.Sysinfo(&machine); err != nil {
-		return fmt.Errorf("look at the machine's memory: %w", err)
+	size, err := scratchSize(spec)
+	if err != nil {
+		return err
 	}
-	size := room(spec.Memory, api.Size(uint64(machine.Totalram)*uint64(machine.Unit)))
-	scratch := Tree{kind: memory, writable: true, options: "mode=1777,size=" + strconv.FormatInt(int64(size), 10)}
+	scratch := Tree{kind: memory, writable: true, options: "mode=1777,size=" + size}
 	places := []place{{"/proc", Tree{}}, {"/run", Tree{}}, {"/sys", Tree{}}, {"/dev", Tree{}}, {"/tmp", scratch}, {"/var/tmp", scratch}}
 	if devices {
 		places = append(places,
@@ -222,7 +230,7 @@ func (t *Tree) addKernel(spec driver.Spec, devices bool) error {
 		}
 	}
 	if devices && spec.Cgroup != nil {
-		places = append(places, place{"/sys/fs/cgroup", Tree{kind: cgroups}})
+		places = append(places, place{cgroupDir, Tree{kind: cgroups}})
 	}
 	if spec.Root == "" {
 		places = append(places, users(spec)...)

@@ -92,7 +92,9 @@ func (p Program) Explain(printed []string) (line, advice string) {
 			break
 		}
 	}
-	if p.Unseen != nil {
+	if p.Spec.Image != nil {
+		advice = p.imageAdvice(lines)
+	} else if p.Unseen != nil {
 		lines = slices.Insert(lines, 0, line)
 		advice = cmp.Or(p.lowPort(lines), p.unseen(lines), p.refused(lines), p.unreadable(lines))
 	}

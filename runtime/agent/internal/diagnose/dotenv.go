@@ -30,7 +30,10 @@ func FileSecrets(spec *driver.Spec) (values []string) {
 			if spec.InApp(dir) {
 				file, ok = spec.AppFile(filepath.Join(dir, name))
 			}
-			if ok && !spec.Controls(file) {
+			if spec.Image != nil { // its links must not lead to the node's files
+				text, _ := driver.ReadIn(spec.Root, filepath.Join(dir, name), mostEnvBytes)
+				values = append(values, secretsIn(text)...)
+			} else if ok && !spec.Controls(file) {
 				values = append(values, secretsIn(readEnv(file))...)
 			}
 		}

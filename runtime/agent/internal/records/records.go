@@ -53,6 +53,8 @@ type Record struct {
 	// Bundle is the digest that it runs from. Copy names its copy at level process.
 	Bundle string `json:"bundle,omitempty"`
 	Copy   string `json:"copy,omitempty"`
+	// StopSignal is the number of the signal that its image names.
+	StopSignal int `json:"stop_signal,omitempty"`
 	// Trial says that the program gets no request before it has passed a health check.
 	Trial bool `json:"trial,omitempty"`
 	// Proving says that a sleeper was started only to prove a revision.
