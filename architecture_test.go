@@ -105,7 +105,7 @@ const everybodys = "internal"
 
 // onlyTests lists the packages that nothing but tests may import: the provider's
 // acceptance tests need a cluster, which the provider itself must know nothing of.
-var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest"}
+var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest", "internal/registrytest"}
 
 // standardOnly lists the packages that may import nothing but the standard library.
 var standardOnly = []string{"api"}

@@ -34,6 +34,7 @@ var types = []any{
 	new(api.TLSCertificate), new(api.TLSOrder), new(api.ACME), new(api.ACMESecrets), new(api.RenewRequest), new(api.ServerHealth),
 	new(api.Job), new(api.JobStatus), new(api.Run), new(api.RunRequest), new(api.RunQuery), new(api.RunOutput), new(api.RunPiece),
 	new(api.Settings), new(api.SettingsChange),
+	new(api.ImageRegistry),
 	new(api.Alert), new(api.Receiver), new(api.ReceiverSecrets), new(api.ReceiverStatus),
 	new(api.BackupPlan), new(api.BackupSecrets), new(api.BackupStatus), new(api.Backup), new(api.BackupRequest),
 	new(api.RestoreRequest), new(api.RestoreResult), new(api.ShrunkBackup),

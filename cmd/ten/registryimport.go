@@ -43,7 +43,7 @@ token may expire, as those of Amazon and Google do: import it before each deploy
 		Example: "  ten registry import\n  ten registry import ci/config.json --host ghcr.io",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			home, _ := os.UserHomeDir() // without one the file is not found
-			name := append(args, filepath.Join(cmp.Or(os.Getenv("DOCKER_CONFIG"), filepath.Join(home, ".docker")), "config.json"))[0]
+			name := append(args, filepath.Join(cmp.Or(a.getenv("DOCKER_CONFIG"), filepath.Join(home, ".docker")), "config.json"))[0]
 			return a.importLogins(cmd.Context(), name, hosts)
 		},
 	}

@@ -27,6 +27,7 @@ const environmentHelp = `ten reads these variables. A flag wins over its variabl
   TENEMENT_CONFIG    the configuration file (tenement.toml)
   TENEMENT_PORT, TENEMENT_DOMAIN, TENEMENT_LOG_MAX_AGE ...
                      every key of [settings], for 'ten serve' and 'ten config'
+  DOCKER_CONFIG      the directory of config.json, for 'ten registry import'
   NO_COLOR           turns colours off if it is not empty
 
 TEN_X means the same as TENEMENT_X, and TEN_ENDPOINTS the same as

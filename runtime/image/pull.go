@@ -167,11 +167,11 @@ func explain(err error, ref reference, settings *api.ImageRegistry) error {
 		text = e.Err.Error() // the URL may be signed
 	}
 	text = shown(withoutLogin(text, settings))
-	if e, ok := errors.AsType[*transport.Error](err); ok {
-		return explainStatus(e, text, ref, settings)
-	}
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return invalid("the certificate of %s is not trusted: %s; 'ten registry set %[1]s --ca-file FILE' names its authority", ref.host, text)
+	}
+	if e, ok := errors.AsType[*transport.Error](err); ok {
+		return explainStatus(e, text, ref, settings)
 	}
 	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
 	_, broken := errors.AsType[*brokenError](err)

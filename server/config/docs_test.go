@@ -25,7 +25,7 @@ func TestDocs(t *testing.T) {
 		"settings": settingsTable(t, settingKeys), "cluster": settingsTable(t, clusterKeys), "service": serviceTable(), "routing": keyTable(routingKeys),
 		"traces": strings.ReplaceAll(settingsTable(t, tracesKeys), "`"+tracesPrefix, "`"),
 		"jobs":   keyTable(jobKeys), "instance": keyTable(instanceKeys), "backup": keyTable(backupKeys),
-		"alert": keyTable(alertKeys),
+		"alert": keyTable(alertKeys), "registry": keyTable(registryKeys),
 	} {
 		marks := regexp.MustCompile(`(?s)(<!-- table: ` + name + ` -->\n).*?(<!-- end -->)`)
 		if n := len(marks.FindAllIndex(got, -1)); n != 1 {

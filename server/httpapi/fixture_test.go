@@ -80,7 +80,7 @@ func newFixture(t testing.TB, change ...func(*Config)) *fixture {
 		NodeID: thisNode, Version: "test", Cluster: f.cluster, Runtime: f.runtime, Storage: &f.storage, DiffData: noDifference, Bundles: fakeBundles{}, Logs: f.logs, Members: f.members,
 		Metrics: fakeMetrics{},
 
-		Jobs: fakeJobs{}, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Receivers: fakeReceivers{}, Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
+		Jobs: fakeJobs{}, Backups: fakeBackups{}, Certificates: fakeCertificates{}, Receivers: fakeReceivers{}, ImageRegistries: fakeImageRegistries{}, Registry: prometheus.NewRegistry(), Logger: slog.New(slog.NewJSONHandler(f.audit, nil)),
 		Now: func() time.Time { return f.now }, Rand: strings.NewReader(strings.Repeat("x", 1<<16)),
 		Serves: func(host string) bool { return host != "elsewhere.test" }, Provider: fakeProvider{}, CA: func() []byte { return []byte("a certificate") },
 		Routed: func(_ context.Context, index uint64) { f.routed = index }, Sessions: fakeSessions(),

@@ -60,6 +60,7 @@ var endpoints = []struct {
 	{"POST /replicas/problems", "", false},
 	{"POST /chunks/missing", "{}", false},
 	{"POST /chunks/fetch", "[]", false},
+	{"POST /architecture", "{}", false},
 	{"POST /bundles/hold", "{}", false},
 	{"POST /bundles/held", "[]", false},
 	{"POST /bundles/problems", "", false},

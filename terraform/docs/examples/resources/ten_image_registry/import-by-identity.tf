@@ -1,0 +1,6 @@
+import {
+  to = ten_image_registry.github
+  identity = {
+    host = "ghcr.io"
+  }
+}

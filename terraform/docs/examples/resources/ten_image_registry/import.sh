@@ -1,0 +1,2 @@
+# The cluster keeps the password that it has.
+terraform import ten_image_registry.github ghcr.io
