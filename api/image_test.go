@@ -22,7 +22,7 @@ func fromJSON(t *testing.T, fields string) *api.Service {
 func TestValidateImageAndCalls(t *testing.T) {
 	for fields, refused := range map[string]string{
 		`"image":"nginx"`: "",
-		`"image":"a.example:5000/b@sha256:00","user":"1:1"`:  "",
+		`"image":"a.example:5000/b:1","user":"1:1"`:          "",
 		`"image":"a","writable":["/data","media"]`:           "",
 		`"image":"a","stop_signal":"quit"`:                   "",
 		`"image":"a","health":"/","health_command":"none"`:   "",

@@ -258,6 +258,8 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.Traces, c.AccessLog = tr.Traces, d.AccessLog
 	a, _ := load(t, alerted)
 	c.Alerts = a.Alerts
+	m, _ := load(t, mirrored)
+	c.Registries = m.Registries
 	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])

@@ -31,7 +31,7 @@ var bad = []struct {
 		`FILE:2: got invalid hexadecimal digit in unicode escape sequence, want a TOML file (between " a backslash is written \\; between ' it is one)`,
 	}},
 	{"key of another table", "port = 1\n[service.a]\ncommand = \"app\"\nport = 2\n[settings]\nidle_timeout = 1\n", []string{
-		`FILE:1: port: got an unknown key, want one of alert, backup, cluster, instances, routing, service, settings, traces (put it below [settings] for the port of ten itself, or below [service.NAME] for a program that needs a fixed port)`,
+		`FILE:1: port: got an unknown key, want one of alert, backup, cluster, instances, registry, routing, service, settings, traces (put it below [settings] for the port of ten itself, or below [service.NAME] for a program that needs a fixed port)`,
 		`FILE:6: settings.idle_timeout: got an unknown key (did you mean service.NAME.idle_timeout?), want a key such as tls_names, tls_port or access_log`,
 	}},
 	{"unclosed text", "[service.a]\ncommand = \"app\n", []string{
@@ -47,7 +47,7 @@ var bad = []struct {
 		`FILE:2: got invalid UTF-8 character in basic string, want a TOML file (save the file as UTF-8)`,
 	}},
 	{"unknown table", "[setings]\nport = 1\n", []string{
-		`FILE:1: setings: got an unknown key (did you mean "settings"?), want one of alert, backup, cluster, instances, routing, service, settings, traces`,
+		`FILE:1: setings: got an unknown key (did you mean "settings"?), want one of alert, backup, cluster, instances, registry, routing, service, settings, traces`,
 	}},
 	{"unknown keys", `
 [settings]
