@@ -26,7 +26,7 @@ func (n meter) Activity(ctx context.Context, id string) (out []httpapi.Activity)
 			continue
 		}
 		a := httpapi.Activity{Ref: in.Ref(), Idle: api.Duration(n.router.Idle(in.Ref()).Truncate(time.Second))}
-		a.Used, _ = n.usage.sizes.Of(a.Ref)
+		a.Used = n.usage.sizes.Of(a.Ref)
 		requests, took := n.router.Served(a.Ref)
 		a.Requests, a.Took = requests, api.Duration(took)
 		if a.Idle > 0 || a.Used > 0 || a.Requests > 0 {

@@ -66,6 +66,6 @@ func (n meters) Past(ctx context.Context, node string, q api.SeriesQuery) (usage
 
 // Size implements storage.Sleepers.
 func (n meters) Size(ref api.Ref) (api.Size, bool) {
-	used, current := n.usage.sizes.Of(ref)
+	used, current := n.usage.sizes.Want(ref)
 	return used, current && !n.agent.Stirred(ref)
 }

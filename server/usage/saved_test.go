@@ -100,7 +100,7 @@ func TestTheNextMeterHasTheFigures(t *testing.T) {
 			t.Fatalf("got %+v, want %+v", got, want)
 		}
 	}
-	if _, current := m.cfg.Sizes.Of(s.all[0].Ref()); current {
+	if _, current := m.cfg.Sizes.Want(s.all[0].Ref()); current {
 		t.Error("a saved size counts as measured")
 	}
 	if _, err := os.Stat(s.file); err == nil || s.log.Len() > 0 {

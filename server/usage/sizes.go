@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -20,7 +21,7 @@ const (
 	roundTime = 200 * time.Millisecond
 	// Without a question there is a round after idleRound.
 	idleRound = time.Minute
-	// A sleeper is measured again after restFor, because people can change its files by hand.
+	// The size of a sleeper holds for restFor, because people can change its files by hand.
 	restFor = 6 * time.Hour
 	// measureLimit bounds the measuring of one directory, the wait for its lock included.
 	measureLimit = time.Minute
@@ -35,9 +36,11 @@ type SizesConfig struct {
 	Measure func(context.Context, api.Ref) (api.Storage, error)
 }
 
-// Sizes remembers how much data this node's instances have. It measures a sleeper once.
+// Sizes remembers how much data this node's instances have. It measures a sleeper once, and only
+// when somebody wants its size. It keeps nothing for a sleeper in which a sweep finds no data.
 type Sizes struct {
 	wanted chan chan struct{} // Run closes the channel that it receives once it has measured
+	asked  atomic.Bool        // since the last round began
 
 	mu      sync.Mutex
 	all     map[api.Ref]size
@@ -47,7 +50,7 @@ type Sizes struct {
 
 type size struct {
 	used api.Size
-	next time.Time // it is not measured before
+	next time.Time // it is not measured before; zero for a size that is only assumed
 }
 
 // NewSizes returns sizes that are all unknown.
@@ -55,12 +58,23 @@ func NewSizes() *Sizes {
 	return &Sizes{wanted: make(chan chan struct{}), all: map[api.Ref]size{}, due: map[api.Ref]bool{}, changed: map[api.Ref]api.Size{}}
 }
 
-// Of returns the last size of an instance's data, and whether no later change is known.
-func (s *Sizes) Of(ref api.Ref) (used api.Size, current bool) {
+// Of returns the last size of an instance's data.
+func (s *Sizes) Of(ref api.Ref) api.Size {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known, ok := s.all[ref]
-	return known.used, ok && !s.due[ref]
+	return s.all[ref].used
+}
+
+// Want returns the last size of an instance's data, and whether it still holds. If it does not, the
+// instance becomes due.
+func (s *Sizes) Want(ref api.Ref) (used api.Size, current bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known := s.all[ref]
+	if time.Since(known.next) > restFor {
+		s.due[ref] = true
+	}
+	return known.used, !s.due[ref]
 }
 
 // assume notes a size that holds until the instance's data is measured.
@@ -68,7 +82,7 @@ func (s *Sizes) assume(ref api.Ref, used api.Size) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, known := s.all[ref]; !known {
-		s.all[ref], s.due[ref], s.changed[ref] = size{used: used}, true, used
+		s.all[ref], s.changed[ref] = size{used: used}, used
 	}
 }
 
@@ -82,6 +96,7 @@ func (s *Sizes) takeChanged() map[api.Ref]api.Size {
 
 // Refresh asks for new sizes and waits briefly. It returns at once if it is too early to measure again.
 func (s *Sizes) Refresh(ctx context.Context, wait time.Duration) {
+	s.asked.Store(true)
 	done := make(chan struct{})
 	select {
 	case s.wanted <- done:
@@ -98,7 +113,7 @@ func (s *Sizes) Refresh(ctx context.Context, wait time.Duration) {
 // Run measures until ctx ends.
 func (s *Sizes) Run(ctx context.Context, cfg SizesConfig) {
 	var followed uint64
-	var all time.Time
+	var sw sweep
 	for wait := idleRound; ; {
 		done := make(chan struct{})
 		select {
@@ -108,13 +123,12 @@ func (s *Sizes) Run(ctx context.Context, cfg SizesConfig) {
 			return
 		}
 		began, v := time.Now(), cfg.View()
-		if again := began.Sub(all) > restFor; again || v.Index() != followed {
-			if s.follow(v, cfg.Node, again); again {
-				all = began
-			}
+		if v.Index() != followed {
+			s.forget(v, cfg.Node)
 			followed = v.Index()
 		}
-		if wait = idleRound; !s.round(ctx, cfg, v) {
+		sw.follow(v, cfg.Node, s.asked.Swap(false))
+		if wait = idleRound; !s.round(ctx, cfg, v, &sw) {
 			wait = 0
 		}
 		close(done)
@@ -122,57 +136,105 @@ func (s *Sizes) Run(ctx context.Context, cfg SizesConfig) {
 	}
 }
 
-// follow forgets the instances that have left the node. New ones become due, and with all every one.
-func (s *Sizes) follow(v View, node string, all bool) {
+// sweep takes a question to all instances of the node. For restFor after that it adds the new ones.
+type sweep struct {
+	began time.Time
+	seen  View      // its instances were measured or are left; nil after restFor
+	left  []api.Ref // to be measured
+}
+
+func (sw *sweep) follow(v View, node string, asked bool) {
+	if time.Since(sw.began) > restFor {
+		if sw.seen = nil; !asked {
+			return
+		}
+		sw.began, sw.left = time.Now(), nil
+	} else if v.Index() == sw.seen.Index() {
+		return
+	}
+	for in := range v.InstancesOn(node) {
+		if sw.seen == nil || !isOn(sw.seen, in.Ref(), node) {
+			sw.left = append(sw.left, in.Ref())
+		}
+	}
+	sw.seen = v
+}
+
+func isOn(v View, ref api.Ref, node string) bool {
+	in, ok := v.Instance(ref)
+	return ok && in.Node == node
+}
+
+// forget drops the instances that have left the node.
+func (s *Sizes) forget(v View, node string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for ref := range s.all {
-		if in, ok := v.Instance(ref); !ok || in.Node != node {
+		if !isOn(v, ref, node) {
 			delete(s.all, ref)
 			s.changed[ref] = 0
 		}
 	}
-	for in := range v.InstancesOn(node) {
-		if _, known := s.all[in.Ref()]; all || !known {
-			s.due[in.Ref()] = true
-		}
-	}
 }
 
-// round measures what is due. It reports false if it has run out of time.
-func (s *Sizes) round(ctx context.Context, cfg SizesConfig, v View) bool {
+// round measures what is due, and then goes on with the sweep. It reports false if it has run out of time.
+func (s *Sizes) round(ctx context.Context, cfg SizesConfig, v View, sw *sweep) bool {
+	due := s.queue(cfg.Stirred(), time.Now())
 	began := time.Now()
-	for _, ref := range s.queue(cfg.Stirred(), began) {
-		if ctx.Err() != nil || time.Since(began) > roundTime {
+	over := func() bool { return ctx.Err() != nil || time.Since(began) > roundTime }
+	for _, d := range due {
+		if over() {
 			return false
 		}
-		if in, ok := v.Instance(ref); ok && in.Node == cfg.Node {
-			s.measure(ctx, cfg, ref)
+		if isOn(v, d.ref, cfg.Node) {
+			s.measure(ctx, cfg, d.ref)
 			continue
 		}
 		s.mu.Lock()
-		delete(s.due, ref)
+		delete(s.due, d.ref)
 		s.mu.Unlock()
 	}
+	for ; len(sw.left) > 0; sw.left = sw.left[1:] {
+		if over() {
+			return false
+		}
+		if ref := sw.left[0]; isOn(v, ref, cfg.Node) && !s.justMeasured(ref, began) {
+			s.measure(ctx, cfg, ref)
+		}
+	}
+	sw.left = nil
 	return true
 }
 
-// queue returns what is to be measured now. Stirred instances come first, then the longest wait.
-func (s *Sizes) queue(stirred []api.Ref, now time.Time) []api.Ref {
+// justMeasured reports whether an instance has had its turn in the round that began then, or has to wait.
+func (s *Sizes) justMeasured(ref api.Ref, began time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return !s.all[ref].next.Before(began)
+}
+
+// turn is the place of an instance in the queue.
+type turn struct {
+	ref     api.Ref
+	stirred int // 1 or 0
+	next    time.Time
+}
+
+// queue returns what is to be measured now. Stirred instances come first, then the longest wait.
+func (s *Sizes) queue(stirred []api.Ref, now time.Time) (turns []turn) {
+	s.mu.Lock()
 	first := make(map[api.Ref]int, len(stirred))
 	for _, ref := range stirred {
 		s.due[ref], first[ref] = true, 1
 	}
-	var refs []api.Ref
 	for ref := range s.due {
-		if !s.all[ref].next.After(now) {
-			refs = append(refs, ref)
+		if next := s.all[ref].next; !next.After(now) {
+			turns = append(turns, turn{ref, first[ref], next})
 		}
 	}
-	slices.SortFunc(refs, func(a, b api.Ref) int { return cmp.Or(first[b]-first[a], s.all[a].next.Compare(s.all[b].next)) })
-	return refs
+	s.mu.Unlock()
+	slices.SortFunc(turns, func(a, b turn) int { return cmp.Or(b.stirred-a.stirred, a.next.Compare(b.next)) })
+	return turns
 }
 
 // measure keeps the last size of a directory that can't be measured, and tries it again later.
@@ -183,10 +245,13 @@ func (s *Sizes) measure(ctx context.Context, cfg SizesConfig, ref api.Ref) {
 	got, err := cfg.Measure(ctx, ref)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	known := s.all[ref]
+	known, had := s.all[ref]
+	if err == nil && got.Used == 0 && !had && !s.due[ref] {
+		return
+	}
 	known.next = began.Add(measureShare * time.Since(began))
 	if err != nil {
-		known.next = known.next.Add(slotTime)
+		known.next, s.due[ref] = known.next.Add(slotTime), true
 	} else {
 		delete(s.due, ref)
 		if got.Used != known.used {
