@@ -5,7 +5,6 @@ package alerts
 import (
 	"context"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -30,8 +29,9 @@ type Config struct {
 
 	// Cluster returns what this server knows of the members. It asks nobody.
 	Cluster func() api.ClusterStatus
-	// Usage asks all servers for their figures. Nil means that there are none.
-	Usage        func(ctx context.Context, id string) api.Usage
+	// Usage asks all servers for their figures, with the instances that keep accepts. Nil means that there
+	// are none.
+	Usage        func(ctx context.Context, keep func(api.InstanceUsage) bool) api.Usage
 	Certificates func() api.TLSStatus
 	// Health returns all that the cluster's health calls unwell.
 	Health func(ctx context.Context) []api.Health
@@ -118,18 +118,17 @@ func (k *Keeper) gather(ctx context.Context) (f Figures) {
 	_ = within.Limit(ctx, figuresWait, func(ctx context.Context) error {
 		var wg sync.WaitGroup
 		if k.cfg.Usage != nil {
-			wg.Go(func() { f.Usage = k.cfg.Usage(ctx, "") })
+			wg.Go(func() { f.Usage = k.cfg.Usage(ctx, notable) })
 		}
 		f.Health, f.Certificates = k.cfg.Health(ctx), k.cfg.Certificates()
 		wg.Wait()
 		return nil
 	})
-	// Most instances sleep in little space. Their figures need no memory here.
-	f.Usage.Instances = slices.Clone(slices.DeleteFunc(slices.Clone(f.Usage.Instances), func(u api.InstanceUsage) bool {
-		return u.Requests == 0 && (u.Quota == 0 || u.Disk < u.Quota/2)
-	}))
 	return f
 }
+
+// notable reports whether an instance's figures can matter to an alert. Most instances sleep in little space.
+func notable(u api.InstanceUsage) bool { return u.Requests > 0 || u.Quota > 0 && u.Disk >= u.Quota/2 }
 
 // noted returns the alerts that hold according to the stored ledgers.
 func (k *Keeper) noted(v *state.View) (all []api.Alert) {

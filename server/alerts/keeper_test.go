@@ -52,7 +52,7 @@ func newRig(t *testing.T) *rig {
 		Cluster: func() api.ClusterStatus {
 			return api.ClusterStatus{Leader: "1", Members: []api.Member{{Node: api.Node{ID: "1", Name: "n"}}}}
 		},
-		Usage: func(context.Context, string) api.Usage {
+		Usage: func(context.Context, func(api.InstanceUsage) bool) api.Usage {
 			if r.gatherings.Add(1); r.disk.Load() < 0 {
 				return api.Usage{Silent: []string{"n"}}
 			}

@@ -11,7 +11,7 @@ import (
 func (n *Node) openAlerts(context.Context, Config) error {
 	cfg := alerts.Config{
 		State: n.consensus, Sealed: n.sealedValues(), Dir: n.path("alerts"), Domain: n.cfg.Domain,
-		Cluster: admin{n}.known, Certificates: n.certificates.Status, Usage: n.clusterUsage,
+		Cluster: admin{n}.known, Certificates: n.certificates.Status, Usage: n.selectUsage,
 		Health: func(ctx context.Context) []api.Health { return n.api.Problems(ctx) }, // n.api is opened later
 		Now:    n.now, Logger: n.log,
 	}

@@ -39,6 +39,11 @@ func (n *Node) clusterUsage(ctx context.Context, id string) api.Usage {
 	return n.usage.cluster.Usage(ctx, id)
 }
 
+// selectUsage is clusterUsage with only the instances that keep accepts.
+func (n *Node) selectUsage(ctx context.Context, keep func(api.InstanceUsage) bool) api.Usage {
+	return n.usage.cluster.Select(ctx, keep)
+}
+
 func (n *Node) certificateEnds() (first time.Time) {
 	if n.cfg.TLSPort == 0 {
 		return first

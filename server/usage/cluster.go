@@ -3,10 +3,12 @@ package usage
 import (
 	"cmp"
 	"context"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/tenement-fleet/tenement/api"
 )
@@ -28,9 +30,12 @@ type Cluster struct {
 	now   func() time.Time
 
 	mu       sync.Mutex // held while the nodes are asked, so that callers share the answers
-	last     api.Usage
+	last     api.Usage  // without instances
 	gathered time.Time
 	copies   map[string]*rows
+	heard    map[string]*rows // the copies of the nodes that have answered
+	// instances are those of last. The pointer is weak, because every sleeper has a row there.
+	instances weak.Pointer[[]api.InstanceUsage]
 }
 
 // rows is the copy of a node's rows.
@@ -78,23 +83,53 @@ func askAll[T any](ctx context.Context, self string, nodes []*api.Node, ask func
 // with that id. The result is the caller's own.
 func (c *Cluster) Usage(ctx context.Context, id string) api.Usage {
 	c.mu.Lock()
-	if c.now().Sub(c.gathered).Abs() >= shareFor {
-		c.last = c.gather(context.WithoutCancel(ctx)) // a caller that leaves must not silence nodes for the others
-		c.gathered = c.now()
+	u := c.current(ctx)
+	all := c.instances.Value()
+	if all == nil {
+		v := c.view()
+		count := 0
+		for range v.Instances("") {
+			count++
+		}
+		list := slices.AppendSeq(make([]api.InstanceUsage, 0, count), instancesOf(v, c.heard))
+		all, c.instances = &list, weak.Make(&list)
 	}
-	u := c.last
 	c.mu.Unlock()
 	if id == "" {
-		u.Nodes, u.Instances, u.Revisions, u.Silent = slices.Clone(u.Nodes), slices.Clone(u.Instances), slices.Clone(u.Revisions), slices.Clone(u.Silent)
+		u.Instances = slices.Clone(*all)
 		return u
 	}
 	own := api.Usage{At: u.At, Instances: []api.InstanceUsage{}}
-	for i := range u.Instances {
-		if u.Instances[i].ID == id {
-			own.Instances = append(own.Instances, u.Instances[i])
+	for i := range *all {
+		if (*all)[i].ID == id {
+			own.Instances = append(own.Instances, (*all)[i])
 		}
 	}
 	return own
+}
+
+// Select is [Cluster.Usage] with only the instances that keep accepts. The others take no memory.
+func (c *Cluster) Select(ctx context.Context, keep func(api.InstanceUsage) bool) api.Usage {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	u := c.current(ctx)
+	for in := range instancesOf(c.view(), c.heard) {
+		if keep(in) {
+			u.Instances = append(u.Instances, in)
+		}
+	}
+	return u
+}
+
+// current asks the nodes, unless that was just done. It returns a copy of c.last. c.mu is held.
+func (c *Cluster) current(ctx context.Context) api.Usage {
+	if c.now().Sub(c.gathered).Abs() >= shareFor {
+		c.last = c.gather(context.WithoutCancel(ctx)) // a caller that leaves must not silence nodes for the others
+		c.gathered, c.instances = c.now(), weak.Pointer[[]api.InstanceUsage]{}
+	}
+	u := c.last
+	u.Nodes, u.Revisions, u.Silent = slices.Clone(u.Nodes), slices.Clone(u.Revisions), slices.Clone(u.Silent)
+	return u
 }
 
 func (c *Cluster) gather(ctx context.Context) api.Usage {
@@ -129,7 +164,7 @@ func (c *Cluster) gather(ctx context.Context) api.Usage {
 	slices.SortFunc(out.Revisions, func(a, b api.RevisionUsage) int {
 		return cmp.Or(cmp.Compare(a.Service, b.Service), cmp.Compare(a.Revision, b.Revision))
 	})
-	out.Instances = instancesOf(c.view(), heard, len(c.last.Instances))
+	c.heard = heard
 	return out
 }
 
@@ -143,37 +178,39 @@ func (r *rows) update(report Report) {
 	}
 }
 
-// instancesOf returns a row for each instance that is not on a silent node. Requests are added over all
+// instancesOf yields a row for each instance that is not on a silent node. Requests are added over all
 // nodes: an instance may have moved, and another node may have answered in its place.
-func instancesOf(v View, heard map[string]*rows, expected int) []api.InstanceUsage {
-	out := make([]api.InstanceUsage, 0, expected)
+func instancesOf(v View, heard map[string]*rows) iter.Seq[api.InstanceUsage] {
 	nodes := slices.Collect(maps.Values(heard))
-	for in := range v.Instances("") {
-		owner := heard[in.Node]
-		s, ok := v.ServiceOf(in)
-		if !ok || in.RetiredAt != nil || owner == nil && in.Node != "" {
-			continue
-		}
-		u := api.InstanceUsage{Service: in.Service, ID: in.ID, Node: in.Node, MemoryLimit: s.MemoryLimit, Quota: s.StorageQuota}
-		if own := in.Settings; own != nil {
-			u.MemoryLimit, u.Quota = cmp.Or(own.MemoryLimit, u.MemoryLimit), cmp.Or(own.StorageQuota, u.Quota)
-		}
-		for _, node := range nodes {
-			part, ok := node.all[in.Ref()]
-			if !ok {
+	return func(yield func(api.InstanceUsage) bool) {
+		for in := range v.Instances("") {
+			owner := heard[in.Node]
+			s, ok := v.ServiceOf(in)
+			if !ok || in.RetiredAt != nil || owner == nil && in.Node != "" {
 				continue
 			}
-			u.Traffic, u.Rate = sum(u.Traffic, part.Traffic), rounded(u.Rate+part.Rate)
-			if part.LastUsed.After(u.LastUsed) {
-				u.LastUsed = part.LastUsed
+			u := api.InstanceUsage{Service: in.Service, ID: in.ID, Node: in.Node, MemoryLimit: s.MemoryLimit, Quota: s.StorageQuota}
+			if own := in.Settings; own != nil {
+				u.MemoryLimit, u.Quota = cmp.Or(own.MemoryLimit, u.MemoryLimit), cmp.Or(own.StorageQuota, u.Quota)
 			}
-			if node == owner {
-				u.CPU, u.Memory, u.Disk = part.CPU, part.Memory, part.Disk
+			for _, node := range nodes {
+				part, ok := node.all[in.Ref()]
+				if !ok {
+					continue
+				}
+				u.Traffic, u.Rate = sum(u.Traffic, part.Traffic), rounded(u.Rate+part.Rate)
+				if part.LastUsed.After(u.LastUsed) {
+					u.LastUsed = part.LastUsed
+				}
+				if node == owner {
+					u.CPU, u.Memory, u.Disk = part.CPU, part.Memory, part.Disk
+				}
+			}
+			if !yield(u) {
+				return
 			}
 		}
-		out = append(out, u)
 	}
-	return out
 }
 
 // Series returns the last hours of what a query names. q.Node is an id.

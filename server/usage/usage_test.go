@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -149,6 +150,12 @@ func TestSleepersAreMeasuredAndSentOnce(t *testing.T) {
 		began := time.Now()
 		if u := c.Usage(t.Context(), "7"); len(u.Instances) != 1 || u.Silent != nil || time.Since(began) != 0 {
 			t.Errorf("a second caller gets %+v after %v", u, time.Since(began))
+		}
+		if u := c.Select(t.Context(), func(u api.InstanceUsage) bool { return u.Disk == 2 }); len(u.Instances) != 1 || len(u.Nodes) != 1 {
+			t.Errorf("a selection has %d instances and %d nodes", len(u.Instances), len(u.Nodes))
+		}
+		if runtime.GC(); c.instances.Value() != nil || c.last.Instances != nil {
+			t.Error("a row for each sleeper stays after the answer")
 		}
 		synctest.Wait()
 		s.mu.Lock() // orders the change before the next round
