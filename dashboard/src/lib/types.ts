@@ -59,8 +59,11 @@ export interface Rollout {
 
 export interface Service extends Settings {
   name: string;
+  image?: string;
   command: string;
   args: string[] | null;
+  network?: string;
+  listen?: number;
   idle_timeout: string;
   storage_persist?: boolean;
   revision: number;

@@ -46,8 +46,22 @@
   <section class="card" aria-labelledby="settings">
     <h2 id="settings">Settings</h2>
     <dl>
-      <dt>Command</dt>
-      <dd><code>{[service?.command, ...(service?.args ?? [])].join(" ")}</code></dd>
+      {#if service?.image}
+        <dt>Image</dt>
+        <dd><code>{service.image}</code></dd>
+      {/if}
+      {#if service?.command || service?.args?.length}
+        <dt>{service.command ? "Command" : "Arguments"}</dt>
+        <dd><code>{[service.command, ...(service.args ?? [])].join(" ").trim()}</code></dd>
+      {/if}
+      {#if service?.network}
+        <dt>Network</dt>
+        <dd>{service.network}</dd>
+      {/if}
+      {#if service?.listen}
+        <dt>TCP port</dt>
+        <dd>{service.listen}</dd>
+      {/if}
       <dt>Sleeps after</dt>
       <dd>{service?.idle_timeout === "0s" ? "never" : service?.idle_timeout}</dd>
       {#if !instance.fleet}
