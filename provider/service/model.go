@@ -68,6 +68,13 @@ type Spec struct {
 	Migrate        types.String `tfsdk:"migrate"`
 	Rollout        types.Object `tfsdk:"rollout"`
 	Jobs           types.Map    `tfsdk:"jobs"`
+	Image          types.String `tfsdk:"image"`
+	User           types.String `tfsdk:"user"`
+	WritableRoot   types.Bool   `tfsdk:"writable_root"`
+	StopSignal     types.String `tfsdk:"stop_signal"`
+	HealthCommand  types.String `tfsdk:"health_command"`
+	Listen         types.Int64  `tfsdk:"listen"`
+	Allow          types.List   `tfsdk:"allow"`
 }
 
 // Model is a ten_service.
@@ -93,10 +100,10 @@ func (m *Model) Flatten(ctx context.Context, s *api.Service) diag.Diagnostics {
 	return diags
 }
 
-// Options implements managed.Model. A configuration that names the bundle answers for every rollout,
-// also for that of an apply which was killed before it wrote its state.
+// Options implements managed.Model. A configuration that names the bundle or an image answers for every
+// rollout, also for that of an apply which was killed before it wrote its state.
 func (m *Model) Options() managed.Options {
-	return managed.Options{WaitFor: "rolled out", Timeouts: m.Timeouts, Strict: m.Bundle.ValueString() != ""}
+	return managed.Options{WaitFor: "rolled out", Timeouts: m.Timeouts, Strict: m.Bundle.ValueString() != "" || m.Image.ValueString() != ""}
 }
 
 // defaults is what the API fills in.
@@ -138,6 +145,7 @@ func (m *Spec) Expand(ctx context.Context) (*api.Service, diag.Diagnostics) {
 	if m.ReplicateEvery.Duration(api.DefaultReplicateEvery) == 0 { // the API would take it for the default
 		diags.AddAttributeError(path.Root("storage_replicate_every"), "Invalid storage_replicate_every", "Got zero, want 1s to 24h.")
 	}
+	m.expandImage(s)
 	canonical(s)
 	return s, diags
 }
@@ -166,7 +174,7 @@ func canonical(s *api.Service) {
 	if s.StorageReplicateEvery == api.DefaultReplicateEvery {
 		s.StorageReplicateEvery = 0
 	}
-	if s.Network == api.NetworkHost {
+	if s.Network == api.NetworkHost && s.Image == "" {
 		s.Network = ""
 	}
 }
@@ -174,6 +182,7 @@ func canonical(s *api.Service) {
 // Flatten makes the attributes describe all of a service.
 func (m *Spec) Flatten(ctx context.Context, s *api.Service) diag.Diagnostics {
 	m.flattenProgram(s)
+	m.flattenImage(s)
 	m.HealthInterval = units.FromDuration(m.HealthInterval, s.HealthInterval)
 	m.IdleTimeout = units.FromDuration(m.IdleTimeout, s.IdleTimeout)
 	m.StartupTimeout = units.FromDuration(m.StartupTimeout, s.StartupTimeout)
@@ -217,7 +226,7 @@ func (m *Spec) flattenProgram(s *api.Service) {
 	is := api.Service{Command: s.Command, Args: s.Args}
 	canonical(&is)
 	if was.Command != is.Command || !slices.Equal(was.Args, is.Args) || m.Command.IsNull() {
-		m.Command, m.Args = types.StringValue(s.Command), managed.TextList(m.Args, s.Args)
+		m.Command, m.Args = managed.Text(m.Command, s.Command), managed.TextList(m.Args, s.Args)
 	}
 	if m.Args.IsNull() || m.Args.IsUnknown() {
 		m.Args = types.ListNull(types.StringType)

@@ -69,7 +69,10 @@ var kind = sync.OnceValue(func() *managed.Kind[Model, api.Service, *Model] {
 			}
 			return slices.DeleteFunc(all, func(s *api.Service) bool { return s.Source == api.SourceFile }), err
 		},
-		LooksAt: map[string][]string{"command": {"args"}, "isolation_fallbacks": {"isolation"}, "backoff_max": {"backoff_base"}},
+		LooksAt: map[string][]string{
+			"command": {"args", "image"}, "isolation_fallbacks": {"isolation"}, "backoff_max": {"backoff_base"},
+			"user": {"image"}, "writable_root": {"image"}, "writable": {"image"},
+		},
 		InUse:   inUse, Secrets: secrets, Check: check, Plan: plan, Wait: rolledOut, Track: trackSecrets,
 		Unready: func(_ context.Context, _ *client.Client, s *api.Service, _ string) (string, error) {
 			return progress(s), nil
@@ -186,9 +189,9 @@ func attributes() map[string]schema.Attribute {
 	d := defaults()
 	all := map[string]schema.Attribute{
 		"name":    managed.NameAttribute("The service's name: 1 to 63 of `a-z 0-9 _ -`. Another name is another service."),
-		"command": schema.StringAttribute{Required: true, MarkdownDescription: "The program: a name looked up in PATH, or a path. Without `args` it is split as a shell splits words." + placeholders},
+		"command": optional("The program: a name looked up in PATH, or a path. Without `args` it is split as a shell splits words. Required without an `image`, whose entrypoint and command it replaces." + placeholders),
 		"args": schema.ListAttribute{
-			Optional: true, ElementType: types.StringType, MarkdownDescription: "The program's arguments." + placeholders,
+			Optional: true, ElementType: types.StringType, MarkdownDescription: "The program's arguments. Without `command` they replace the command of the `image`, and `[]` drops that." + placeholders,
 			Validators: []validator.List{listvalidator.NoNullValues()},
 		},
 		"workdir": optional("The directory that the program is started in." + placeholders),
@@ -219,7 +222,8 @@ func attributes() map[string]schema.Attribute {
 			Optional: true, ElementType: types.StringType,
 			MarkdownDescription: "Further paths of the node that the program sees, as `SOURCE[:TARGET][:ro|:rw]`, both absolute; `ro`, to read only, is the default.",
 		},
-		"network": choice("The network that the program is on: the node's, or none, and then it is reached through its unix socket only.", api.NetworkHost, api.Networks()),
+		"network": withImage(choice("The network that the program is on: the node's, a private one with ports of its own, or none, and then it is reached through its unix socket only.",
+			api.NetworkHost, api.Networks()), string(api.NetworkPrivate)),
 		"restart": choice("When a program that ended is started again.", d.Restart, api.RestartPolicies()),
 		"max_restarts": number("How many restarts within `restart_window` are allowed; one more and the instance is failed. -1 allows none.",
 			d.MaxRestarts, int64validator.NoneOf(0)),
@@ -241,6 +245,7 @@ func attributes() map[string]schema.Attribute {
 	all["writable"], all["port"] = writableAttribute(), portAttribute()
 	all["storage_replicas"] = amount("How many other servers keep a replica of each instance's data, up to 4. Left out: none.")
 	deployAttributes(all)
+	imageAttributes(all)
 	times(all, d)
 	return all
 }
@@ -249,9 +254,9 @@ func attributes() map[string]schema.Attribute {
 func times(all map[string]schema.Attribute, d *api.Service) {
 	all["health_interval"] = duration("The time between two health checks.", d.HealthInterval)
 	all["idle_timeout"] = duration("An instance without an open request for that long is put to sleep; `0s`: never.", d.IdleTimeout)
-	all["startup_timeout"] = duration("How long a program may take until it accepts connections.", d.StartupTimeout)
+	all["startup_timeout"] = withImage(duration("How long a program may take until it accepts connections.", d.StartupTimeout), api.DefaultImageStartupTimeout.String())
 	all["request_timeout"] = duration("How long the first byte of an answer may take.", d.RequestTimeout)
-	all["stop_timeout"] = duration("The grace between SIGTERM and SIGKILL.", d.StopTimeout)
+	all["stop_timeout"] = duration("The grace between `stop_signal` and SIGKILL.", d.StopTimeout)
 	all["restart_window"] = duration("The window of `max_restarts`.", d.RestartWindow)
 	all["backoff_base"] = duration("The wait before the first restart; it doubles.", d.BackoffBase)
 	all["backoff_max"] = duration("The longest wait before a restart.", d.BackoffMax)
@@ -265,11 +270,11 @@ func times(all map[string]schema.Attribute, d *api.Service) {
 func writableAttribute() schema.Attribute {
 	return schema.ListAttribute{
 		Optional: true, ElementType: types.StringType, Validators: []validator.List{listvalidator.NoNullValues()},
-		MarkdownDescription: "Folders below `workdir` that hold data, such as `media`. Each instance gets its own in its data directory, filled once from `workdir`.",
+		MarkdownDescription: "Folders below `workdir` that hold data, such as `media`. Each instance gets its own in its data directory, filled once from `workdir`. With an `image` they may be absolute.",
 	}
 }
 
 func portAttribute() schema.Attribute {
-	return amount("A fixed `PORT`, for a program whose clients connect to it directly. A node holds one instance with that port, of whichever service. " +
-		"Left out: a free port at each start.")
+	return amount("A fixed `PORT`, for a program whose clients connect to it directly. A node holds one instance with that port, of whichever service, but any number on private networks. " +
+		"Left out: a free port at each start, or the port of the `image`.")
 }

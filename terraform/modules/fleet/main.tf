@@ -16,6 +16,7 @@ resource "ten_service" "this" {
   name    = var.name
   command = var.command
   args    = var.args
+  image   = var.image
 
   bundle  = var.source_dir == null ? var.bundle : ten_bundle.this[0].digest
   rollout = var.rollout
@@ -40,6 +41,12 @@ resource "ten_service" "this" {
   writable            = var.service.writable
   port                = var.service.port
   network             = var.service.network
+  listen              = var.service.listen
+  allow               = var.service.allow
+  user                = var.service.user
+  writable_root       = var.service.writable_root
+  health_command      = var.service.health_command
+  stop_signal         = var.service.stop_signal
   idle_timeout        = var.service.idle_timeout
   startup_timeout     = var.service.startup_timeout
   request_timeout     = var.service.request_timeout

@@ -4,8 +4,15 @@ variable "name" {
 }
 
 variable "command" {
-  description = "The program, in the bundle or on the servers: a name looked up in PATH, or a path. Without args it is split as a shell splits words."
+  description = "The program, in the bundle or on the servers: a name looked up in PATH, or a path. Without args it is split as a shell splits words. Required without an image."
   type        = string
+  default     = null
+}
+
+variable "image" {
+  description = "The container image that the program runs from, in place of source_dir or bundle."
+  type        = string
+  default     = null
 }
 
 variable "args" {
@@ -92,6 +99,12 @@ variable "service" {
     writable            = optional(list(string))
     port                = optional(number)
     network             = optional(string)
+    listen              = optional(number)
+    allow               = optional(list(string))
+    user                = optional(string)
+    writable_root       = optional(bool)
+    health_command      = optional(string)
+    stop_signal         = optional(string)
     idle_timeout        = optional(string)
     startup_timeout     = optional(string)
     request_timeout     = optional(string)

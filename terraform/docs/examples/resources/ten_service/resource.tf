@@ -29,3 +29,19 @@ resource "ten_service" "worker" {
   env_wo         = { API_KEY = var.api_key }
   env_wo_version = 1
 }
+
+# An image brings its command, port and user. The apply waits until a server has pulled it.
+variable "redis_image" {
+  type    = string
+  default = null # such as "redis:7"
+}
+
+resource "ten_service" "cache" {
+  count        = var.redis_image == null ? 0 : 1
+  name         = "cache"
+  image        = var.redis_image
+  args         = ["--appendonly", "yes"]
+  writable     = ["/data"]
+  allow        = ["web:*"]
+  idle_timeout = "10m"
+}

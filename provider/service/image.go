@@ -1,0 +1,96 @@
+package service
+
+import (
+	"context"
+
+	"github.com/hashicorp/terraform-plugin-framework-validators/listvalidator"
+	"github.com/hashicorp/terraform-plugin-framework/attr"
+	"github.com/hashicorp/terraform-plugin-framework/path"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema"
+	"github.com/hashicorp/terraform-plugin-framework/resource/schema/planmodifier"
+	"github.com/hashicorp/terraform-plugin-framework/schema/validator"
+	"github.com/hashicorp/terraform-plugin-framework/types"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/provider/internal/managed"
+)
+
+// imageAttributes adds the attributes of a container image, and those that say who reaches a service.
+func imageAttributes(all map[string]schema.Attribute) {
+	all["image"] = optional("The container image that its programs run from, such as `nginx:1.27`, in place of a `bundle`. " +
+		"An apply waits until a server has pulled it, and fails if the pull does.")
+	all["user"] = optional("The user of the image as which the program runs: a name or a number, and an optional `:GROUP`. Left out: the image's.")
+	all["writable_root"] = schema.BoolAttribute{
+		Optional: true, // a default would plan a change for every state that lacks the attribute
+		MarkdownDescription: "Whether the program may change the files of its image. " +
+			"The changes count towards `storage_quota`, and go with the instance or the image. Default `false`.",
+	}
+	all["stop_signal"] = optional("The signal that asks the program to end, such as `SIGINT`. Left out: the image's, or `SIGTERM`.")
+	all["health_command"] = optional("A shell line whose exit code 0 means healthy, in place of `health`. `none` turns off the check of an image.")
+	all["listen"] = amount("A port on which every server accepts TCP connections for its instances. Left out: none.")
+	all["allow"] = schema.ListAttribute{
+		Optional: true, ElementType: types.StringType, Validators: []validator.List{listvalidator.NoNullValues()},
+		MarkdownDescription: "The instances that may call it by its internal name, such as `shop:*`, `shop:alice` or `*:{id}`. " +
+			"`none` alone lets nobody call. Left out: instances with the same id.",
+	}
+}
+
+// withImage gives an attribute another default where the service has an image.
+func withImage(a schema.StringAttribute, byDefault string) schema.StringAttribute {
+	a.PlanModifiers = append([]planmodifier.String{imageDefault(byDefault)}, a.PlanModifiers...)
+	a.MarkdownDescription += " With an `image` the default is `" + byDefault + "`."
+	return a
+}
+
+type imageDefault string
+
+func (imageDefault) Description(context.Context) string { return "an image changes the default" }
+
+func (d imageDefault) MarkdownDescription(ctx context.Context) string { return d.Description(ctx) }
+
+func (d imageDefault) PlanModifyString(ctx context.Context, req planmodifier.StringRequest, resp *planmodifier.StringResponse) {
+	if !req.ConfigValue.IsNull() {
+		return
+	}
+	var image types.String
+	resp.Diagnostics.Append(req.Config.GetAttribute(ctx, path.Root("image"), &image)...)
+	if image.IsUnknown() { // it may turn out null
+		resp.PlanValue = types.StringUnknown()
+	} else if image.ValueString() != "" {
+		resp.PlanValue = types.StringValue(string(d))
+	}
+}
+
+func (m *Spec) expandImage(s *api.Service) {
+	s.Image, s.User, s.WritableRoot = m.Image.ValueString(), m.User.ValueString(), m.WritableRoot.ValueBool()
+	s.StopSignal, s.HealthCommand = signalName(m.StopSignal.ValueString()), m.HealthCommand.ValueString()
+	s.Listen, s.Allow = managed.IntOr(m.Listen, 0), managed.Words[api.Callers](m.Allow)
+	if s.Image != "" {
+		s.Network = managed.TextOr(m.Network, api.NetworkPrivate)
+		s.StartupTimeout = m.StartupTimeout.Duration(api.DefaultImageStartupTimeout)
+	}
+}
+
+// signalName returns the API's spelling of a signal.
+func signalName(written string) string {
+	s := api.Service{StopSignal: written}
+	s.SetDefaults()
+	return s.StopSignal
+}
+
+func (m *Spec) flattenImage(s *api.Service) {
+	m.Image, m.User = managed.Text(m.Image, s.Image), managed.Text(m.User, s.User)
+	if s.WritableRoot || !m.WritableRoot.IsNull() {
+		m.WritableRoot = types.BoolValue(s.WritableRoot)
+	}
+	if m.StopSignal.IsUnknown() || signalName(m.StopSignal.ValueString()) != s.StopSignal {
+		m.StopSignal = managed.Text(m.StopSignal, s.StopSignal)
+	}
+	m.HealthCommand = managed.Text(m.HealthCommand, s.HealthCommand)
+	m.Listen, m.Allow = managed.Int(m.Listen, s.Listen), managed.TextList(m.Allow, s.Allow)
+	if s.Command == "" && s.Args == nil { // null keeps the image's command, and [] drops it
+		m.Args = types.ListNull(types.StringType)
+	} else if s.Command == "" {
+		m.Args = managed.TextList(types.ListValueMust(types.StringType, []attr.Value{}), s.Args)
+	}
+}
