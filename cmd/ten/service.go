@@ -168,6 +168,20 @@ func shellWord(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
+// commandLine returns a service's command and arguments. What its image supplies is "…".
+func commandLine(s *api.Service) string {
+	line := "…"
+	if s.Command != "" {
+		line = shellWord(s.Command)
+	} else if len(s.Args) == 0 {
+		return ""
+	}
+	for _, arg := range s.Args {
+		line += " " + shellWord(arg)
+	}
+	return line
+}
+
 func serviceTable(services []*api.Service) *table {
 	t := &table{columns: []column{
 		{title: "SERVICE", min: 12},
@@ -175,6 +189,9 @@ func serviceTable(services []*api.Service) *table {
 		{title: "IDLE", right: true, drop: 3},
 		{title: "SOURCE", drop: 4},
 		{title: "REVISION", right: true, drop: 5},
+		{title: "NETWORK", drop: 3, optional: true},
+		{title: "LISTEN", right: true, drop: 2, optional: true},
+		{title: "IMAGE", min: 16, optional: true},
 		{title: "COMMAND", min: 10, drop: 1},
 		{title: "ROLLOUT", min: 20, optional: true},
 	}}
@@ -183,16 +200,15 @@ func serviceTable(services []*api.Service) *table {
 		if s.IdleTimeout > 0 {
 			idle = s.IdleTimeout.String()
 		}
-		command := shellWord(s.Command)
-		for _, arg := range s.Args {
-			command += " " + shellWord(arg)
+		rollout, listen := "", ""
+		if s.Listen != 0 {
+			listen = fmt.Sprint(s.Listen)
 		}
-		rollout := ""
 		if s.Rollout != nil {
 			rollout = s.Rollout.String()
 		}
 		t.rows = append(t.rows, []string{
-			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), command, rollout,
+			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), listen, s.Image, commandLine(s), rollout,
 		})
 	}
 	return t

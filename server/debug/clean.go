@@ -66,7 +66,7 @@ func cleanValue(key string, v any) any {
 	switch strings.ToLower(key) {
 	case "env", "sealed", "secrets", "args", "sha256", "hash", "password", "secret", "headers", "create_key", "got", "output", "stdout", "stderr":
 		return hide(v)
-	case "command", "build", "migrate", "program":
+	case "command", "health_command", "build", "migrate", "program":
 		return programOf(v)
 	}
 	switch v := v.(type) {
