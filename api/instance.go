@@ -192,8 +192,8 @@ const (
 
 // Endpoint is an address on which an instance accepts connections.
 type Endpoint struct {
-	Network string `json:"network"` // "tcp" or "unix"
-	Address string `json:"address"` // host:port, or a path
+	Network string `json:"network"` // "tcp", "unix" or "private"
+	Address string `json:"address"` // host:port, a path, or host:port@ID of a private network
 }
 
 // Ref returns the instance's name.

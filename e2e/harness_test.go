@@ -35,10 +35,17 @@ var (
 	patience             = 60 * time.Second
 )
 
+// envBinaries names the directory of the binaries for a test that runs again in a network of its own.
+const envBinaries = "TEN_E2E_BINARIES"
+
 func TestMain(m *testing.M) {
 	if script := os.Getenv(envLoopback); script != "" {
 		fmt.Fprintln(os.Stderr, raiseLoopback(script))
 		os.Exit(1)
+	}
+	if dir := os.Getenv(envBinaries); dir != "" {
+		tenBinary, appBinary = filepath.Join(dir, "ten"), filepath.Join(dir, "app")
+		os.Exit(m.Run())
 	}
 	os.Exit(func() int {
 		dir, err := os.MkdirTemp("", "ten-e2e-")
@@ -60,7 +67,7 @@ func TestMain(m *testing.M) {
 				return 1
 			}
 		}
-		if err := os.Chmod(dir, 0o755); err != nil {
+		if err := errors.Join(os.Chmod(dir, 0o755), os.Setenv(envBinaries, dir)); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
@@ -78,7 +85,8 @@ type ten struct {
 	cli     string // that commands are typed to; "": this version's
 	dataDir string
 	config  string
-	host    string // that it is reached at; "": 127.0.0.1
+	host    string           // that it is reached at; "": 127.0.0.1
+	machine *nettest.Machine // that it runs on; nil: the test's
 	port    int
 	tlsPort int                 // 0: none
 	user    *syscall.Credential // another user to run as
@@ -193,7 +201,7 @@ func (s *ten) start() {
 		s.t.Fatal(err)
 	}
 	s.cmd.Stdout, s.cmd.Stderr = pw, pw
-	if err := s.cmd.Start(); err != nil {
+	if err := s.machine.Do(s.cmd.Start); err != nil {
 		s.t.Fatal(err)
 	}
 	pw.Close()

@@ -346,6 +346,9 @@ func classKey(g *group) string {
 		b.WriteByte('|')
 		b.WriteString(string(level))
 	}
+	if g.service.Network == api.NetworkPrivate {
+		b.WriteString("+network")
+	}
 	for _, field := range g.service.HardLimits() {
 		b.WriteByte('+')
 		b.WriteString(field)

@@ -18,8 +18,8 @@ var _ revisions = (*state.View)(nil)
 // also reserves the port of the promoted revision, which it runs or may get back.
 func portsOf(v View, s *api.Service) []int {
 	var ports []int
-	if s.Port != 0 {
-		ports = append(ports, s.Port)
+	if s.NodePort() != 0 {
+		ports = append(ports, s.NodePort())
 	}
 	if s.Rollout == nil {
 		return ports
@@ -28,8 +28,8 @@ func portsOf(v View, s *api.Service) []int {
 		v = o.View
 	}
 	if r, ok := v.(revisions); ok {
-		if old, ok := r.ServiceOf(&api.Instance{Service: s.Name}); ok && old.Port != 0 && old.Port != s.Port {
-			ports = append(ports, old.Port)
+		if old, ok := r.ServiceOf(&api.Instance{Service: s.Name}); ok && old.NodePort() != 0 && old.NodePort() != s.NodePort() {
+			ports = append(ports, old.NodePort())
 		}
 	}
 	return ports
@@ -44,19 +44,19 @@ type nodePort struct {
 // portClash returns a remark for an instance that shares its node and its port with another one,
 // else "". That happens when a service gets a port after its instances were placed.
 func (p *planner) portClash(s *api.Service, i *api.Instance) string {
-	if s.Port == 0 {
+	if s.NodePort() == 0 {
 		return ""
 	}
 	if p.why.ports == nil {
 		p.why.ports = map[nodePort]int{}
 		for other := range p.view.Instances("") {
-			if its, ok := p.view.Service(other.Service); ok && its.Port != 0 {
-				p.why.ports[nodePort{other.Node, its.Port}]++
+			if its, ok := p.view.Service(other.Service); ok && its.NodePort() != 0 {
+				p.why.ports[nodePort{other.Node, its.NodePort()}]++
 			}
 		}
 	}
-	if n := p.why.ports[nodePort{i.Node, s.Port}]; n > 1 {
-		return fmt.Sprintf("; %d instances there need port %d, and only one can run", n, s.Port)
+	if n := p.why.ports[nodePort{i.Node, s.NodePort()}]; n > 1 {
+		return fmt.Sprintf("; %d instances there need port %d, and only one can run", n, s.NodePort())
 	}
 	return ""
 }

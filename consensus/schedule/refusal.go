@@ -27,6 +27,7 @@ const (
 	cordoned
 	pinnedElsewhere
 	isolation
+	noNetwork
 	noLimit
 	constraint
 	unfit
@@ -48,6 +49,7 @@ var texts = [...]string{
 	cordoned:        "cordoned",
 	pinnedElsewhere: "pinned to another",
 	isolation:       "isolation ",
+	noNetwork:       "no private networks",
 	noLimit:         "can't enforce ",
 	unfit:           "can't execute it",
 	antiAffinity:    "anti-affinity with ",
@@ -124,6 +126,9 @@ func unsuited(n *api.Node, s *api.Service, holds []func(*api.Node) bool) reason 
 		return reason{kind: isolation}
 	}
 	if len(n.Lacks) > 0 {
+		if _, lacks := n.Lacks[api.LacksNetwork]; lacks && s.Network == api.NetworkPrivate {
+			return reason{kind: noNetwork}
+		}
 		for i, field := range s.HardLimits() {
 			if _, lacks := n.Lacks[field]; lacks {
 				return reason{kind: noLimit, index: uint8(i)}

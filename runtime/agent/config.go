@@ -15,6 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/proc"
 	"github.com/tenement-fleet/tenement/runtime/driver"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
 
 // Specs is the current local state: this node's share only.
@@ -106,6 +107,8 @@ type Config struct {
 	Limits    Limits    // nil: instances take what they want
 	Bundles   Bundles   // nil: services with a bundle can't start
 	Snapshots Snapshots // nil: data can't follow a deploy
+	// Networks makes private networks. With nil only simulated programs of such services start.
+	Networks *network.Manager
 	// Hindrance says what else holds a running program back, and what to do; "" for nothing. It may be
 	// nil.
 	Hindrance func(api.Ref) string

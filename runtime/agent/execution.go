@@ -60,6 +60,11 @@ func (x *execution) run(ctx context.Context, started, hangUp func()) (int, error
 	defer cancel()
 	defer a.stills.commands.Delete(x)
 	defer func() { a.logError("record of a command not removed", x.ref, a.clearCommand(ctx, x.rec)) }()
+	leave, err := x.joinNetwork()
+	if err != nil {
+		return 0, notStarted(x.ref, err)
+	}
+	defer leave()
 	proc, err := x.startThawed(ctx)
 	if err != nil {
 		return 0, notStarted(x.ref, err)

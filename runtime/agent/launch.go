@@ -15,6 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/limits"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
 
 // run is one run of a program: from before its start until everything is put away.
@@ -27,6 +28,8 @@ type run struct {
 	empty  bool // it began without data
 	// freezes counts freezes and thaws, so it is odd while the program is frozen.
 	freezes atomic.Uint64
+
+	network *network.Network // nil unless it has a private one
 
 	began     time.Time
 	endView   func() // see refreshView
@@ -157,11 +160,9 @@ func (a *Agent) launch(ctx context.Context, svc *api.Service, r *run) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, svc.StartupTimeout.Std())
 	defer cancel()
-	port, err := a.ports.TakeFixed(svc.Port)
-	if err != nil {
+	if err := a.takePort(svc, r); err != nil {
 		return err
 	}
-	r.rec.Port = port
 	unlock, err := a.transfers.dirs.Lock(ctx, ref) // a fetch that was called off may not have ended yet
 	if err != nil {
 		return fmt.Errorf("prepare program: %w", err)
@@ -224,6 +225,7 @@ func (a *Agent) prepareProgram(svc *api.Service, drv driver.Driver, r *run) (spe
 	if err != nil {
 		return spec, fmt.Errorf("prepare program: %w", err)
 	}
+	enterNetwork(&spec, r.network)
 	a.checkStart(svc, p, drv, &spec)
 	r.svc, r.spec, r.short = svc, spec, p.short
 	return spec, nil
@@ -274,14 +276,14 @@ func (a *Agent) prepareData(ctx context.Context, ref api.Ref, svc *api.Service) 
 // await waits until the program accepts connections.
 func (s *supervisor) await() {
 	r, rec, svc := s.run, s.run.rec, s.m.Service
-	port, socket, owns := rec.Port, rec.Socket, s.owns()
+	listening := s.listening()
 	s.during(func(ctx context.Context) func() {
-		ep, err := s.agent.cfg.Readiness.Wait(ctx, port, socket, owns)
+		ep, err := listening(ctx)
 		for api.IsShortage(err) && ctx.Err() == nil {
 			s.agent.logShortage(s.ref, err)
 			select {
 			case <-time.After(shortPause):
-				ep, err = s.agent.cfg.Readiness.Wait(ctx, port, socket, owns)
+				ep, err = listening(ctx)
 			case <-ctx.Done():
 			}
 		}
@@ -431,9 +433,7 @@ func (a *Agent) putAway(ref api.Ref, r *run, purge, removed bool) {
 		if r.rec.Socket != "" {
 			a.logError("socket not removed", ref, a.removeSocket(ref, r.rec.Socket))
 		}
-		if r.rec.Port != 0 {
-			a.ports.Free(r.rec.Port)
-		}
+		a.freePort(r)
 		a.logError("record not removed", ref, a.records.Remove(&r.rec))
 	}
 	a.logError("data not restored", ref, a.undoEnded(ref))

@@ -198,7 +198,7 @@ func (s *supervisor) adopt(r *records.Record, proc driver.Process, err error) {
 	s.run = s.newRun(*r)
 	s.run.proc, s.proving, s.m.Trial = proc, r.Proving, r.Trial && proc != nil
 	s.run.noData.Store(o.NoData)
-	s.agent.ports.Reserve(r.Port)
+	s.agent.adoptPort(s.run)
 	if err := s.agent.cfg.Output.Attach(s.ref); err != nil {
 		s.agent.cfg.Logger.Error("output not captured", "instance", s.ref, "error", err)
 	}

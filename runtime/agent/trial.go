@@ -174,7 +174,7 @@ func (a *Agent) pass(ref api.Ref, svc *api.Service) error {
 	if c.Stage != stageTrying { // an earlier ten may have opened the gate already
 		return nil
 	}
-	if gate, ok := a.cfg.Gate.(RevisionGate); ok && unpromoted(svc) && svc.Port == 0 { // a fixed port has visitors of its own
+	if gate, ok := a.cfg.Gate.(RevisionGate); ok && unpromoted(svc) && svc.NodePort() == 0 { // a fixed port has visitors of its own
 		c.visited = gate.Watch(ref)
 	}
 	c.Sum = a.sumData(ref)

@@ -10,6 +10,8 @@ import (
 type listener struct {
 	addr  netip.Addr // under which to dial it
 	inode uint64     // 0: unknown
+	// wildcard says that it listens on every address. Only whole lists tell.
+	wildcard bool
 }
 
 // claim is who listens on a waiter's port, and whether he may. Judging takes too long for

@@ -141,6 +141,11 @@ func (p *prober) probe(waiters []*waiter) {
 			p.find(w)
 		}
 	}
+	for _, w := range waiters {
+		if w.inside != nil {
+			p.lookInside(w)
+		}
+	}
 	for _, w := range p.socks.listening(waiters) {
 		if len(w.ready) == 0 {
 			w.ready <- unixEndpoint(w.socket)

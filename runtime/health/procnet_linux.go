@@ -7,6 +7,6 @@ import "github.com/tenement-fleet/tenement/internal/listeners"
 func readProcNet(hit func(int, listener)) error {
 	return listeners.Each("/proc/net", func(l listeners.Listener) {
 		// It does not tell whether a [::] listener is IPv6 only: [::1] reaches both kinds.
-		hit(int(l.Addr.Port()), listener{dialable(l.Addr.Addr(), true), l.Inode})
+		hit(int(l.Addr.Port()), listener{addr: dialable(l.Addr.Addr(), true), inode: l.Inode})
 	})
 }

@@ -59,6 +59,7 @@ type waiter struct {
 	port   int
 	socket string
 	owns   func(inode uint64) bool
+	inside *inside // nil on the node's network
 	since  time.Time
 	ready  chan api.Endpoint // takes one
 	gone   atomic.Bool       // the caller no longer waits
@@ -86,10 +87,12 @@ func (r *Readiness) Wait(ctx context.Context, port int, socket string, owns func
 	if port < 0 || port > 65535 || port == 0 && socket == "" {
 		return api.Endpoint{}, fmt.Errorf("wait for listen: port %d, socket %q: want a port from 1 to 65535, a socket or both", port, socket)
 	}
-	w := &waiter{
-		port: port, socket: socket, owns: owns, since: time.Now(),
-		ready: make(chan api.Endpoint, 1), claim: newClaim(),
-	}
+	return r.wait(ctx, &waiter{port: port, socket: socket, owns: owns})
+}
+
+func (r *Readiness) wait(ctx context.Context, w *waiter) (api.Endpoint, error) {
+	port, owns := w.port, w.owns
+	w.since, w.ready, w.claim = time.Now(), make(chan api.Endpoint, 1), newClaim()
 	if err := r.enter(w); err != nil {
 		return api.Endpoint{}, err
 	}

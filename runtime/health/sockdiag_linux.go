@@ -120,10 +120,10 @@ func lookedUp(body []byte, hit func(int, listener)) {
 	}
 	port := int(binary.BigEndian.Uint16(body[4:]))
 	if body[0] == unix.AF_INET6 && inetAddr(body).Unmap().Is6() && v6only(body) {
-		hit(port, listener{loopback6, inetInode(body)})
+		hit(port, listener{addr: loopback6, inode: inetInode(body)})
 		return
 	}
-	hit(port, listener{dialable(inetAddr(body), false), inetInode(body)})
+	hit(port, listener{addr: dialable(inetAddr(body), false), inode: inetInode(body)})
 }
 
 // dump reads all listeners and calls hit for those on one of the ports.
@@ -162,7 +162,7 @@ func (d *diag) listInet(port int, each func(port int, l func() listener)) error 
 	return d.list(tcpDiag, req, func(body []byte) {
 		if len(body) >= inetMsgLen {
 			each(int(binary.BigEndian.Uint16(body[4:])), func() listener {
-				return listener{dialable(inetAddr(body), v6only(body)), inetInode(body)}
+				return listener{dialable(inetAddr(body), v6only(body)), inetInode(body), inetAddr(body).Unmap().IsUnspecified()}
 			})
 		}
 	})

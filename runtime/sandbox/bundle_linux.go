@@ -57,7 +57,7 @@ func (d *Driver) prepare(spec driver.Spec, cfg *launch.Config) error {
 		return fmt.Errorf("write bundle: %w", err)
 	}
 	network := spec.Network
-	if network == "" {
+	if network == "" || network == api.NetworkPrivate { // runsc itself is in the private network
 		network = api.NetworkHost
 	}
 	sockets := "none"

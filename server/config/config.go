@@ -74,6 +74,8 @@ type Config struct {
 	// FastLane serves ordinary requests past net/http.
 	FastLane bool `json:"fast_lane"`
 
+	// PrivateAddresses is the range from which private networks get their addresses; "" is the default.
+	PrivateAddresses string `json:"private_addresses,omitempty"`
 	// CloseMetadata keeps instances from the metadata service of the cloud.
 	CloseMetadata bool `json:"close_metadata,omitempty"`
 	// MetricsPublic opens /metrics without a token.

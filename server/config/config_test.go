@@ -66,6 +66,7 @@ data_dir = "state"
 bind = "127.0.0.1"
 http_bind = "127.0.0.2"
 close_metadata = true
+private_addresses = "10.213.0.0/16"
 port = 9090
 tls_port = 9443
 proxy_protocol = true
@@ -180,7 +181,7 @@ func TestFull(t *testing.T) {
 	want := &Config{
 		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		File: filepath.Join(dir, fileName), DataDir: filepath.Join(dir, "state"),
-		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
+		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, PrivateAddresses: "10.213.0.0/16", Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
 
 		ProxyProtocol: true, FastLane: true,

@@ -64,6 +64,7 @@ var settingKeys = append([]key[Config]{
 	truth("proxy_protocol", "those proxies may begin a connection with a PROXY header, version 1 or 2", func(c *Config) *bool { return &c.ProxyProtocol }),
 	truth("fast_lane", "serve ordinary HTTP/1.1 requests at half the processor time; false leaves all to Go's net/http", func(c *Config) *bool { return &c.FastLane }),
 	truth("close_metadata", "block the cloud's metadata address for instances that have users of their own; 'ten install' sets it", func(c *Config) *bool { return &c.CloseMetadata }),
+	text("private_addresses", "range from which instances with a private network get their addresses; \"\": 198.18.0.0/16", func(c *Config) *string { return &c.PrivateAddresses }),
 	truth("metrics_public", "answer /metrics without a token, as the original tenement did; the metrics name services and instances", func(c *Config) *bool { return &c.MetricsPublic }),
 	duration("health_check_interval", "seconds between health checks, unless a service says otherwise", time.Second, time.Millisecond,
 		func(c *Config) *api.Duration { return &c.Defaults.HealthInterval }).in("health_interval"),

@@ -16,8 +16,8 @@ func (l *loader) checkFixedPorts() {
 	onLoopback := slices.Contains([]string{"", "0.0.0.0", "::", "127.0.0.1", "localhost"}, cmp.Or(c.HTTPBind, c.Bind))
 	ports := make(map[string]int)
 	for _, s := range c.Services {
-		ports[s.Name] = s.Port
-		if s.Port != 0 && s.Port == c.Port && onLoopback && !l.elsewhere {
+		ports[s.Name] = s.NodePort()
+		if s.NodePort() != 0 && s.Port == c.Port && onLoopback && !l.elsewhere {
 			l.add([]string{"service", s.Name, "port"}, strconv.Itoa(s.Port), "a port on which ten itself does not listen",
 				"remove the line and let the program listen on $PORT, or change port below [settings]")
 		}

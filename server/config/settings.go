@@ -214,6 +214,7 @@ func (l *loader) checkSettings() {
 		l.addSetting("domain", quoted(l.cfg.Domain), `a host name such as "example.com"`, "")
 	}
 	l.checkProxies()
+	l.checkPrivateAddresses()
 	// A service with nothing but the defaults checks them by api's rules.
 	probe := api.Service{Name: "x", Command: "x"}
 	l.applyDefaults(&probe)

@@ -63,7 +63,7 @@ func TestPrecedence(t *testing.T) {
 func TestEverySettingHasAVariable(t *testing.T) {
 	values := map[string]string{
 		"data_dir": "/state", "bind": "127.0.0.1", "domain": "env.test", "log_max_size": "5MiB", "store_max_size": "6MiB",
-		"tls.enabled": "false", "close_metadata": "true", "metrics_public": "true", "tls.acme_email": "x@y", "tls.domain": "y.test", "tls.staging": "true",
+		"tls.enabled": "false", "close_metadata": "true", "private_addresses": "10.213.0.0/16", "metrics_public": "true", "tls.acme_email": "x@y", "tls.domain": "y.test", "tls.staging": "true",
 		"join": "10.0.0.1:1,10.0.0.2:2", "secret_file": "/s", "token_file": "/t", "bootstrap_expect": "1", "node_name": "n", "advertise": "h", "vote": "false",
 		"region": "r", "zone": "z", "provider": "p", "labels": "a=1,b=2", "memory_overcommit": "5", "cpu_overcommit": "6",
 		"tls_names": "a.test,10.0.0.9", "trusted_proxies": "::1,10.0.0.0/8", "proxy_protocol": "false", "fast_lane": "false",

@@ -139,7 +139,7 @@ func unguarded(view View, r *api.Route) (ways []string) {
 	}
 	for i := range r.Backends {
 		b := &r.Backends[i]
-		if svc, ok := view.Service(b.Service); ok && svc.Port != 0 {
+		if svc, ok := view.Service(b.Service); ok && svc.NodePort() != 0 {
 			ways = append(ways, fmt.Sprintf("%s listens on port %d, which no guard covers; close that port in the firewall", b.Service, svc.Port))
 		}
 		switch {

@@ -17,6 +17,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/limits"
 	"github.com/tenement-fleet/tenement/runtime/namespace"
+	"github.com/tenement-fleet/tenement/runtime/network"
 	"github.com/tenement-fleet/tenement/runtime/process"
 	"github.com/tenement-fleet/tenement/runtime/sandbox"
 	"github.com/tenement-fleet/tenement/runtime/storage"
@@ -57,6 +58,8 @@ type Abilities struct {
 	Levels []api.Isolation   // the levels that work, weakest first
 	Lacks  map[string]string // why a level or a limit does not work, by its name
 	Limits agent.Limits
+	// Networks says that programs are real, so that a private network has to be made for them.
+	Networks bool
 }
 
 // Examine finds out what this machine can do. Simulated programs get no limits.
@@ -78,7 +81,10 @@ func Examine(ctx context.Context, drivers map[api.Isolation]driver.Driver, dataD
 	}
 	groups := limits.Open(limits.Config{Name: api.CgroupOf(dataDir), DataDir: existingDir(dataDir)})
 	maps.Copy(a.Lacks, groups.Lacks())
-	a.Limits = groups
+	a.Limits, a.Networks = groups, true
+	if err := network.Permitted(); err != nil {
+		a.Lacks[api.LacksNetwork] = err.Error()
+	}
 	return a
 }
 
@@ -114,6 +120,9 @@ func (a Abilities) Check(s *api.Service) error {
 		errs = append(errs, api.FieldError{
 			Field: "isolation", Got: level, Want: "a level that works here: " + words(a.Levels) + " (" + a.Lacks[level] + ")",
 		})
+	}
+	if why := a.Lacks[api.LacksNetwork]; why != "" && s.Network == api.NetworkPrivate {
+		errs = append(errs, api.FieldError{Field: "network", Got: string(s.Network), Want: `network = "host" on this machine (for a private network ` + why + ")"})
 	}
 	for _, field := range s.HardLimits() {
 		why := a.Lacks[field]

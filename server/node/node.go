@@ -30,6 +30,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/fence"
 	"github.com/tenement-fleet/tenement/runtime/health"
 	"github.com/tenement-fleet/tenement/runtime/logs"
+	"github.com/tenement-fleet/tenement/runtime/network"
 	"github.com/tenement-fleet/tenement/runtime/runner"
 	"github.com/tenement-fleet/tenement/runtime/storage"
 	"github.com/tenement-fleet/tenement/server/alerts"
@@ -102,6 +103,8 @@ type Node struct {
 	replicas  *replicas.Keeper
 	lease     *lease
 	readiness *health.Readiness
+	networks  *network.Manager // nil for simulated programs
+	adopted   bool             // the agent knows every running program
 	mover     *mover
 	agent     *agent.Agent
 	runner    *runner.Runner
@@ -145,7 +148,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
 		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
-		n.openObservers, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
+		n.openObservers, n.openNetworks, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start, n.prepareNetworks,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err
@@ -298,7 +301,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 		RunDir: n.path("run"), SocketDir: n.path("sock"),
 		Drivers: opts.Drivers, Limits: n.able.Limits, Hidden: n.hiddenPaths(), Specs: n.specs(), Gate: gate{n.router, opts.Uncounted}, Output: n.logs,
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
-		Data:    n.dataSources(),
+		Data: n.dataSources(), Networks: n.networks,
 		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
 		Bundles: n.bundles, Snapshots: n.storage, AwaitReplica: n.replicas.Await, Record: n.record, ActorOf: actorName, StartPhase: n.observers.startPhase,
 		MaxStarts: n.cfg.MaxConcurrentStarts, Now: opts.Now, Logger: n.log, Registerer: n.registry,
@@ -418,6 +421,9 @@ func (n *Node) Close() error {
 	err := n.Release()
 	if n.last != nil {
 		err = errors.Join(err, n.last())
+	}
+	if n.networks != nil {
+		n.networks.Close()
 	}
 	n.closeObservers()
 	return err

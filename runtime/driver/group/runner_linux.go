@@ -81,6 +81,13 @@ func (r *Runner) start(ctx context.Context, spec driver.Spec) (*process, error) 
 			return nil, err
 		}
 	}
+	if spec.Network == api.NetworkPrivate {
+		if spec.Net == nil {
+			return nil, fmt.Errorf("join private network: there is none: %w", driver.ErrUnsupported)
+		}
+		join := launch.Syscall("join private network", unix.SYS_SETNS, spec.Net.Fd(), unix.CLONE_NEWNET).Keep(spec.Net)
+		cfg.Setup = append([]launch.Step{join}, cfg.Setup...)
+	}
 	child, err := launch.Start(cfg)
 	if err != nil {
 		return nil, err

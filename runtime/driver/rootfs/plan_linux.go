@@ -227,6 +227,9 @@ func (t *Tree) addKernel(spec driver.Spec, devices bool) error {
 	if spec.Root == "" {
 		places = append(places, users(spec)...)
 	}
+	if spec.Resolver != "" {
+		places = append(places, place{"/etc/hosts", Tree{kind: written, source: spec.Hosts}}, place{"/etc/resolv.conf", Tree{kind: written, source: spec.Resolver}})
+	}
 	for _, p := range places {
 		here, err := t.at(p.name)
 		if err != nil {

@@ -35,6 +35,10 @@ type Record struct {
 	Socket   string        `json:"socket,omitempty"`
 	Endpoint *api.Endpoint `json:"endpoint,omitempty"` // null until it accepts connections
 
+	// Network is the id of its private network, in which Port is. Exposed are the ports that its image names.
+	Network string `json:"network,omitempty"`
+	Exposed []int  `json:"exposed,omitempty"`
+
 	ServiceRevision uint64       `json:"service_revision,omitempty"`
 	SpecSum         string       `json:"spec_sum,omitempty"` // of what the program was started from
 	StopTimeout     api.Duration `json:"stop_timeout,omitempty"`
