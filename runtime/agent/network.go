@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
@@ -106,7 +107,11 @@ func (s *supervisor) listening() func(context.Context) (api.Endpoint, error) {
 		if !ok || n == nil {
 			return api.Endpoint{}, fmt.Errorf("look into the private network: %w", errors.ErrUnsupported)
 		}
-		return inside.WaitPrivate(ctx, health.Private{ID: n.ID, Address: n.Address, Ten: network.Resolver, Do: n.Do, Ports: portsOf(svc, &rec)}, rec.Socket)
+		ports := portsOf(svc, &rec)
+		ports.Late = func(port int, waited time.Duration) {
+			s.agent.cfg.Logger.Warn("a start has waited for a likelier port: set port in the service", "instance", rec.Ref, "port", port, "waited", waited)
+		}
+		return inside.WaitPrivate(ctx, health.Private{ID: n.ID, Address: n.Address, Ten: network.Resolver, Do: n.Do, Ports: ports}, rec.Socket)
 	}
 }
 

@@ -16,6 +16,8 @@ type Ports struct {
 	Declared bool
 	// Patience is how long a better port is awaited while only a debugger or the like listens.
 	Patience time.Duration
+	// Late is told of a port that is chosen only after a wait. It must not block, and may be nil.
+	Late func(port int, waited time.Duration)
 }
 
 // declaredPatience is how long the best declared port is awaited while another one listens.
@@ -31,7 +33,10 @@ var sidePorts = []int{22, 443, 1099, 2019, 2222, 2345, 4369, 5005, 5678, 5858, 6
 // firstEphemeral begins the ports that the kernel gives to a listener that names none.
 const firstEphemeral = 32768
 
-func isSide(port int) bool { return port >= firstEphemeral || slices.Contains(sidePorts, port) }
+func isSide(port int) bool {
+	const grpc = 50051
+	return port >= firstEphemeral && port != grpc || slices.Contains(sidePorts, port)
+}
 
 // ComparePorts orders ports by how likely a program serves its visitors on them, the likeliest first.
 func ComparePorts(a, b int) int {
@@ -78,6 +83,9 @@ func (c *choice) choose(listening map[int]listener, now time.Time) int {
 	}
 	if now.Sub(c.since) < wait {
 		return 0
+	}
+	if wait > 0 && c.Late != nil {
+		c.Late(best, wait)
 	}
 	return best
 }

@@ -38,16 +38,12 @@ func (f *firewall) ensure(p policy) error {
 	if err != nil {
 		return err
 	}
-	var off []string
-	for _, name := range links {
-		switch forwarding(name) {
-		case "0":
-			off = append(off, name)
-			fallthrough
-		case byTen:
-			p.guarded = append(p.guarded, name)
-		}
+	off := slices.DeleteFunc(links, func(name string) bool { return forwarding(name) != "0" })
+	on, err := forwardingByTen()
+	if err != nil {
+		return err
 	}
+	p.guarded = slices.Sorted(slices.Values(append(on, off...)))
 	if chains := p.chains(); !reflect.DeepEqual(f.written, &p) || !f.intact(chains) {
 		if err := writeTable(f.table, true, chains); err != nil {
 			return err
@@ -81,9 +77,9 @@ func (f *firewall) remove() error {
 		return fmt.Errorf("list nftables tables: %w", err)
 	}
 	if !slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name != f.table && strings.HasPrefix(t.Name, tablePrefix) }) {
-		links, err := addressedLinks()
+		links, err := forwardingByTen()
 		if err == nil {
-			err = setForwarding(slices.DeleteFunc(links, func(name string) bool { return forwarding(name) != byTen }), "0")
+			err = setForwarding(links, "0")
 		}
 		if err != nil {
 			return err
@@ -97,8 +93,21 @@ func (f *firewall) remove() error {
 	return nil
 }
 
-// addressedLinks returns the interfaces on which answers may arrive, and others that ten has made
-// forward. It does not list all interfaces, because there may be thousands of veths.
+// forwardingByTen returns the interfaces that forward only because a ten has turned that on.
+func forwardingByTen() (names []string, err error) {
+	all, err := os.ReadDir("/proc/sys/net/ipv4/conf")
+	if err != nil {
+		return nil, fmt.Errorf("list the node's interfaces: %w", err)
+	}
+	for _, e := range all {
+		if !strings.HasPrefix(e.Name(), linkPrefix) && forwarding(e.Name()) == byTen {
+			names = append(names, e.Name())
+		}
+	}
+	return names, nil
+}
+
+// addressedLinks returns the interfaces on which answers may arrive.
 func addressedLinks() ([]string, error) {
 	addresses, err := netlink.AddrList(nil, netlink.FAMILY_V4)
 	for try := 0; errors.Is(err, netlink.ErrDumpInterrupted) && try < 10; try++ {

@@ -59,6 +59,15 @@ func tcpFlags(mask, set byte) terms {
 	return rule(protocol(unix.IPPROTO_TCP), masked(expr.CmpOpEq, payload(expr.PayloadBaseTransportHeader, 13, 1), []byte{mask}, []byte{set}))
 }
 
+// known matches the packets that belong to a tracked connection, or the others.
+func known(yes bool) terms {
+	op := expr.CmpOpEq
+	if yes {
+		op = expr.CmpOpNeq
+	}
+	return masked(op, &expr.Ct{Register: 1, Key: expr.CtKeySTATE}, native(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), native(0))
+}
+
 const flagSYN, flagACK = 0x02, 0x10
 
 func verdict(kind expr.VerdictKind) terms { return terms{&expr.Verdict{Kind: kind}} }
@@ -130,7 +139,7 @@ func (p policy) chains() []chain {
 	var (
 		from    = compare(expr.CmpOpEq, meta(expr.MetaKeyIIFGROUP), native(p.group))
 		to      = compare(expr.CmpOpEq, meta(expr.MetaKeyOIFGROUP), native(p.group))
-		unasked = masked(expr.CmpOpEq, &expr.Ct{Register: 1, Key: expr.CtKeySTATE}, native(expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), native(0))
+		unasked = known(false)
 		refuse  = terms{&expr.Verdict{Kind: expr.VerdictGoto, Chain: "refuse"}}
 		clamp   = terms{
 			&expr.Rt{Register: 1, Key: expr.RtTCPMSS},
@@ -142,13 +151,13 @@ func (p policy) chains() []chain {
 	for _, closed := range closedRanges(p.neighbours) {
 		leave = append(leave, rule(toRange(closed), refuse))
 	}
-	for _, s := range p.servers {
+	for _, port := range publicPorts {
+		leave = append(leave, rule(protocol(unix.IPPROTO_TCP), toPort(port), toKind(expr.CmpOpEq, unix.RTN_LOCAL), verdict(expr.VerdictAccept)))
+	}
+	leave = append(leave, rule(toKind(expr.CmpOpNeq, unix.RTN_UNICAST), refuse), rule(known(true), verdict(expr.VerdictAccept)))
+	for _, s := range p.servers { // only a connection's first packet comes this far
 		leave = append(leave, rule(toRange(single(s.Addr())), toPort(s.Port()), refuse))
 	}
-	for _, port := range publicPorts {
-		leave = append(leave, rule(toKind(expr.CmpOpEq, unix.RTN_LOCAL), protocol(unix.IPPROTO_TCP), toPort(port), verdict(expr.VerdictAccept)))
-	}
-	leave = append(leave, rule(toKind(expr.CmpOpNeq, unix.RTN_UNICAST), refuse))
 	forward := []terms{rule(to, unasked, verdict(expr.VerdictDrop)), rule(from, tcpFlags(flagSYN, flagSYN), clamp)}
 	for _, name := range p.guarded {
 		forward = append(forward, rule(
@@ -161,7 +170,7 @@ func (p policy) chains() []chain {
 			{&expr.Reject{Type: unix.NFT_REJECT_ICMP_UNREACH, Code: adminProhibited}},
 		}},
 		{nftables.Chain{Name: "leave"}, leave},
-		filter("prerouting", nftables.ChainHookPrerouting, rule(from, unasked, terms{&expr.Verdict{Kind: expr.VerdictJump, Chain: "leave"}})),
+		filter("prerouting", nftables.ChainHookPrerouting, rule(from, terms{&expr.Verdict{Kind: expr.VerdictJump, Chain: "leave"}})),
 		filter("forward", nftables.ChainHookForward, forward...),
 		filter("output", nftables.ChainHookOutput, rule(to, tcpFlags(flagACK, flagACK), verdict(expr.VerdictAccept)), rule(to, unasked, refuse)),
 		{

@@ -66,6 +66,11 @@ func (m *Manager) check() error {
 		m.tending = true
 		m.wg.Go(func() { m.keepRules(changes) })
 		m.wg.Go(m.keepSpares)
+		m.wg.Go(func() {
+			for _, c := range obstacles(m.ctx, m.cfg.Addresses) {
+				m.cfg.Logger.Warn(c.Detail, "fix", c.Fix)
+			}
+		})
 		signal(m.taken)
 	}
 	err := m.firewall.ensure(p)
