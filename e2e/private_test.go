@@ -3,8 +3,11 @@ package e2e
 import (
 	"fmt"
 	"net"
+	"os"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/nettest"
@@ -19,7 +22,7 @@ func newTenOn(t *testing.T, n int, toml string) *ten {
 	return s
 }
 
-// leftOnMachine returns the veths of private networks and the forwarding that the server's machine has.
+// leftOnMachine returns an error while the server's machine has a veth of a private network, or forwards.
 func (s *ten) leftOnMachine() error {
 	return s.machine.Do(func() error {
 		links, err := net.Interfaces()
@@ -27,6 +30,9 @@ func (s *ten) leftOnMachine() error {
 			if strings.HasPrefix(l.Name, "ten-") {
 				return fmt.Errorf("the interface %s is left", l.Name)
 			}
+		}
+		if b, _ := os.ReadFile("/proc/sys/net/ipv4/conf/eth0/forwarding"); string(b) != "0\n" {
+			return fmt.Errorf("forwarding is %q", b)
 		}
 		return err
 	})
@@ -81,4 +87,55 @@ elsewhere = ["a"]
 	s.client.CloseIdleConnections()
 	s.endSuccessor()
 	until(t, patience, s.leftOnMachine)
+}
+
+// A program reaches another server, but not its peer port.
+func TestPrivateNetworkInCluster(t *testing.T) {
+	t.Parallel()
+	need(t, "bash")
+	if !nettest.Isolated(t) {
+		return
+	}
+	const cluster = "[cluster]\npeer_port = 7001\ngossip_port = 7002\n"
+	a := newTenOn(t, 2, cluster+fmt.Sprintf("node_name = \"a\"\n[service.web]\ncommand = %q\nnetwork = \"private\"\n[instances]\nweb = [\"a\"]\n", appBinary))
+	a.start()
+	a.waitState("web:a", api.StateRunning)
+	b := newTenOn(t, 3, cluster+fmt.Sprintf("node_name = \"b\"\njoin = [\"10.77.0.2:7001\"]\nsecret_file = %q\n", a.dataDir+"/.ten/secret"))
+	b.start()
+	reach := func(port int) bool {
+		_, _, code := a.exec("exec", "web:a", "--", "bash", "-c", fmt.Sprintf(": </dev/tcp/%s/%d", b.host, port))
+		return code == 0
+	}
+	until(t, patience, func() error {
+		if reach(7001) || reach(7002) || !reach(b.port) {
+			return fmt.Errorf("open: peer port %v, gossip port %v, HTTP port %v", reach(7001), reach(7002), reach(b.port))
+		}
+		return nil
+	})
+	b.want("a.web.localhost", "/env", "PORT=8080")
+}
+
+func TestPrivateWakeIsAsFast(t *testing.T) {
+	if !long() {
+		t.Skip("skipped: it measures, which TEN_E2E_LONG=1 asks for")
+	}
+	if !nettest.Isolated(t) {
+		return
+	}
+	const service = "[service.%[1]s]\ncommand = %[2]q\nnetwork = %[1]q\nidle_timeout = \"100ms\"\n"
+	s := newTenOn(t, 2, fmt.Sprintf(service, "host", appBinary)+fmt.Sprintf(service, "private", appBinary))
+	s.start()
+	took := map[string][]time.Duration{}
+	for range 31 {
+		for _, name := range []string{"host", "private"} {
+			began := time.Now()
+			s.want("a."+name+".localhost", "/", "")
+			took[name] = append(took[name], time.Since(began))
+			s.waitState(name+":a", api.StateAsleep)
+		}
+	}
+	host, private := slices.Sorted(slices.Values(took["host"]))[15], slices.Sorted(slices.Values(took["private"]))[15]
+	if t.Logf("median wake: host %v, private %v", host, private); private > host*3/2 {
+		t.Error("a wake in a private network is slower")
+	}
 }

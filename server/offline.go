@@ -61,6 +61,11 @@ func Capabilities(ctx context.Context, dataDir string) []api.Capability {
 	return machine.Capabilities(ctx, dataDir)
 }
 
+// PrivateNetworks tells whether private networks work on this machine. cfg may be nil.
+func PrivateNetworks(ctx context.Context, cfg *config.Config) []api.Capability {
+	return machine.PrivateNetworks(ctx, cfg)
+}
+
 // InstallSandbox installs and tries the sandbox's runtime, and returns its path. Progress goes to say.
 func InstallSandbox(ctx context.Context, say func(string)) (file string, err error) {
 	return machine.InstallSandbox(ctx, say)

@@ -65,6 +65,10 @@ func (a *app) examine(ctx context.Context, port int, o config.Options) []api.Cap
 		dir, _ := a.dataDirectory() // examineMachine reports its error
 		list = append(list, a.hooks.Capabilities(ctx, dir)...)
 	}
+	if a.hooks.PrivateNetworks != nil {
+		cfg, _ := a.hooks.Load(o) // its error is in the list
+		list = append(list, a.hooks.PrivateNetworks(ctx, cfg)...)
+	}
 	return list
 }
 

@@ -24,6 +24,8 @@ type hooks struct {
 	// Capabilities returns what the machine can do, beyond what doctor finds by itself:
 	// isolation levels, and quotas in a data directory.
 	Capabilities func(ctx context.Context, dataDir string) []api.Capability
+	// PrivateNetworks tells whether private networks work on the machine. cfg may be nil.
+	PrivateNetworks func(ctx context.Context, cfg *config.Config) []api.Capability
 	// InstallSandbox builds and tries the program that the level sandbox needs, and returns its path.
 	// It calls say with what it does.
 	InstallSandbox func(ctx context.Context, say func(string)) (file string, err error)

@@ -27,12 +27,15 @@ func platformHooks() hooks {
 		},
 		InstallSandbox: server.InstallSandbox,
 		Capabilities:   server.Capabilities,
-		Machine:        install.Look,
-		Apply:          install.Apply,
-		Secret:         secretOf,
-		NewSecret:      server.NewSecret,
-		LongToken:      server.LongToken,
-		Recover:        recoverServer,
+
+		PrivateNetworks: server.PrivateNetworks,
+
+		Machine:   install.Look,
+		Apply:     install.Apply,
+		Secret:    secretOf,
+		NewSecret: server.NewSecret,
+		LongToken: server.LongToken,
+		Recover:   recoverServer,
 		InspectSnapshot: func(r io.Reader) (*snapshotInfo, error) {
 			s, err := server.InspectSnapshot(r)
 			return &snapshotInfo{

@@ -70,3 +70,17 @@ func TestRolloutKeepsTheOldPort(t *testing.T) {
 		t.Errorf("placed %q after the rollout", got)
 	}
 }
+
+func TestPrivateNetwork(t *testing.T) {
+	w := newWorld()
+	w.node("n1", func(n *api.Node) { n.Lacks = map[string]string{api.LacksNetwork: "not root"} })
+	w.node("n2")
+	w.service("db", port(5432), func(s *api.Service) { s.Network = api.NetworkPrivate })
+	w.add("db:a")
+	w.add("db:b")
+	w.service("plain")
+	w.add("plain:a", pin("n1"))
+	if got, want := where(w.plan(start)), "db:a=n2 db:b=n2 plain:a=n1"; got != want {
+		t.Errorf("placed %s, want %s", got, want)
+	}
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,9 @@ import (
 // tenBinary is built for the tests, or on the PATH of make test-vm.
 var tenBinary string
 
+// envTen names tenBinary for a test that runs again in a network of its own.
+const envTen = "HOSTILE_TEN"
+
 func TestMain(m *testing.M) {
 	if os.Getenv("HOSTILE") != "" { // this binary is the tenant
 		serve()
@@ -29,6 +33,9 @@ func TestMain(m *testing.M) {
 	os.Exit(func() int {
 		if os.Getenv("TEN_VM") != "" { // which has no Go
 			tenBinary = "ten"
+			return m.Run()
+		}
+		if tenBinary = os.Getenv(envTen); tenBinary != "" {
 			return m.Run()
 		}
 		dir, err := os.MkdirTemp("", "hostile-")
@@ -42,6 +49,10 @@ func TestMain(m *testing.M) {
 		build.Env = append(os.Environ(), "CGO_ENABLED=0")
 		if out, err := build.CombinedOutput(); err != nil {
 			fmt.Fprintf(os.Stderr, "build ten: %v\n%s", err, out)
+			return 1
+		}
+		if err := os.Setenv(envTen, tenBinary); err != nil {
+			fmt.Fprintln(os.Stderr, err)
 			return 1
 		}
 		return m.Run()
@@ -62,6 +73,9 @@ var could = map[string][]string{
 	"namespace none": nil,
 	"sandbox":        append(inSandbox, "reach a neighbour's port"),
 	"sandbox none":   inSandbox,
+
+	"namespace private": nil,
+	"sandbox private":   inSandbox,
 }
 
 // inSandbox is what a tenant can do to gVisor's kernel, which is its own. How many processes
@@ -88,7 +102,11 @@ func TestHostileTenant(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: ten gives tenants users of their own")
 	}
-	for _, level := range []string{"process", "namespace", "namespace none", "sandbox", "sandbox none"} {
+	tryLevels(t, "process", "namespace", "namespace none", "sandbox", "sandbox none")
+}
+
+func tryLevels(t *testing.T, levels ...string) {
+	for _, level := range levels {
 		t.Run(strings.ReplaceAll(level, " ", "-"), func(t *testing.T) {
 			works(t, level)
 			got := attempted(t, level)
@@ -183,10 +201,10 @@ victim = ["alice"]
 // attempted has the tenant try everything beside a neighbour, and returns what stood in
 // its way.
 func attempted(t *testing.T, level string) map[string]string {
-	level, none := strings.CutSuffix(level, " none")
-	network, onSocket := "host", ""
-	if none {
-		network, onSocket = "none", "1"
+	level, network, _ := strings.Cut(level, " ")
+	network, onSocket := cmp.Or(network, "host"), ""
+	if network == "none" {
+		onSocket = "1"
 	}
 	s := newSite(t)
 	serve := func(victimPort string) *exec.Cmd {
@@ -259,6 +277,12 @@ func ask(t *testing.T, port int, host, path string) []byte {
 
 // endpoint returns the port on which the neighbour listens.
 func endpoint(t *testing.T, data string) string {
+	a := address(t, data)
+	return a[strings.LastIndexByte(a, ':')+1:]
+}
+
+// address returns the address of the only instance.
+func address(t *testing.T, data string) string {
 	out, err := exec.CommandContext(t.Context(), tenBinary, "ps", "--json", "--data-dir", data).Output()
 	if err != nil {
 		t.Fatalf("ten ps: %v", err)
@@ -269,5 +293,5 @@ func endpoint(t *testing.T, data string) string {
 	if err := json.Unmarshal(out, &all); err != nil || len(all) != 1 {
 		t.Fatalf("ten ps: %s: %v", out, err)
 	}
-	return all[0].Observed.Endpoint.Address[strings.LastIndexByte(all[0].Observed.Endpoint.Address, ':')+1:]
+	return all[0].Observed.Endpoint.Address
 }

@@ -150,3 +150,10 @@ func elsewhere(enter, f func() error) error {
 	}()
 	return <-done
 }
+
+// AddAddress gives the machine a further IPv4 address, and the test a route to it.
+func (m *Machine) AddAddress(t *testing.T, address string) {
+	t.Helper()
+	must(t, m.Do(func() error { return up("lo", address+"/32") }))
+	must(t, netlink.RouteAdd(&netlink.Route{Dst: netlink.NewIPNet(net.ParseIP(address).To4()), Gw: net.ParseIP(m.Address)}))
+}

@@ -23,7 +23,12 @@ type PrivateReadiness interface {
 const defaultPrivatePort = 8080
 
 // wantedPorts returns the ports on which the program of a run says that it listens; none if it does not say.
-func wantedPorts(*run) []int { return nil }
+func wantedPorts(r *run) []int {
+	if r.app.image == nil {
+		return nil
+	}
+	return r.app.image.Ports
+}
 
 func (a *Agent) isPrivate(svc *api.Service) bool {
 	return svc.Network == api.NetworkPrivate && a.cfg.Networks != nil
