@@ -53,14 +53,14 @@ func TestHostileNetwork(t *testing.T) {
 	if err := errors.Join(err1, err2); err != nil {
 		t.Fatal(err)
 	}
-	defer web.Close()
-	defer own.Close()
+	t.Cleanup(func() { _ = errors.Join(web.Close(), own.Close()) })
 	for level, open := range map[string][]string{
 		"namespace host":    {"the internet", "the server's loopback", "the server's address", "the metadata"},
 		"namespace private": {"the internet"},
 		"sandbox private":   {"the internet"},
 	} {
 		t.Run(strings.ReplaceAll(level, " ", "-"), func(t *testing.T) {
+			t.Parallel()
 			works(t, level)
 			level, network, _ := strings.Cut(level, " ")
 			s := newSite(t)

@@ -202,7 +202,7 @@ func TestJudgingHoldsNobodyUp(t *testing.T) {
 }
 
 func TestClaim(t *testing.T) {
-	four, six := listener{loopback4, 4}, listener{loopback6, 6}
+	four, six := listener{addr: loopback4, inode: 4}, listener{addr: loopback6, inode: 6}
 	own := map[uint64]bool{6: true, 7: true}
 	owns := func(inode uint64) bool { return own[inode] }
 	c := newClaim()
@@ -215,9 +215,9 @@ func TestClaim(t *testing.T) {
 		{[]listener{four}, true, ""},
 		{[]listener{four}, false, ""},
 		{[]listener{four, six}, true, "::1"},
-		{[]listener{four, {loopback4, 7}}, true, ""},
-		{[]listener{{loopback4, 7}}, true, "127.0.0.1"},
-		{[]listener{{loopback4, 0}}, true, "127.0.0.1"}, // nobody can tell
+		{[]listener{four, {addr: loopback4, inode: 7}}, true, ""},
+		{[]listener{{addr: loopback4, inode: 7}}, true, "127.0.0.1"},
+		{[]listener{{addr: loopback4, inode: 0}}, true, "127.0.0.1"}, // nobody can tell
 	} {
 		c.put(tc.all)
 		select {

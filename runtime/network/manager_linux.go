@@ -50,6 +50,7 @@ type Manager struct {
 	firewall firewall
 	tending  bool
 	sound    atomic.Bool // the node has the rules
+	strays   atomic.Bool // a program may run that was not adopted, and needs them
 
 	mu       sync.Mutex
 	released bool
@@ -58,6 +59,8 @@ type Manager struct {
 }
 
 // New returns a Manager.
+//
+//nolint:contextcheck // it lasts until Release
 func New(cfg Config) *Manager {
 	cfg.Addresses = cmp.Or(cfg.Addresses, DefaultAddresses).Masked()
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
@@ -144,6 +147,24 @@ func (m *Manager) connect(namespace *os.File) (netip.Addr, error) {
 // Adopt returns the network of that ID, in which a process of an earlier ten runs. The caller calls
 // [Manager.End].
 func (m *Manager) Adopt(ref api.Ref, id string, pid int) (*Network, error) {
+	if err := m.Prepare(); err != nil { // the program runs anyway, and the rules are tried again
+		m.cfg.Logger.Error("rules for private networks not written", "error", err)
+	}
+	n, err := find(id, pid)
+	if err != nil {
+		m.strays.Store(true)
+		return nil, err
+	}
+	if m.cfg.Serve != nil {
+		if err := n.Do(n.listen); err != nil {
+			m.cfg.Logger.Error("an instance resolves no names until it is restarted", "instance", ref, "error", err)
+		}
+	}
+	return n, m.admit(n, ref, true)
+}
+
+// find opens the network of a process, which must be the one of that ID.
+func find(id string, pid int) (*Network, error) {
 	raw, err := hex.DecodeString(id)
 	if err != nil || len(raw) < 4 {
 		return nil, fmt.Errorf("adopt private network: %q is no id", id)
@@ -156,15 +177,7 @@ func (m *Manager) Adopt(ref api.Ref, id string, pid int) (*Network, error) {
 		n.free()
 		return nil, fmt.Errorf("adopt private network of process %d: %w", pid, err)
 	}
-	if err := m.Prepare(); err != nil { // the program runs anyway, and the rules are tried again
-		m.cfg.Logger.Error("rules for private networks not written", "error", err)
-	}
-	if m.cfg.Serve != nil {
-		if err := n.Do(n.listen); err != nil {
-			m.cfg.Logger.Error("an instance resolves no names until it is restarted", "instance", ref, "error", err)
-		}
-	}
-	return n, m.admit(n, ref, true)
+	return n, nil
 }
 
 var errReleased = errors.New("open private network: the node is closing")
@@ -232,7 +245,7 @@ func (m *Manager) Release(tidy bool) error {
 	for n := range m.all {
 		n.stopListening()
 	}
-	if _, err := os.Stat(m.cfg.File); err != nil || again || !tidy || len(m.all) > 0 {
+	if _, err := os.Stat(m.cfg.File); err != nil || again || !tidy || m.strays.Load() || len(m.all) > 0 {
 		return nil //nolint:nilerr // without the file there are no rules
 	}
 	if err := m.firewall.remove(); err != nil {

@@ -66,6 +66,8 @@ func (*Network) ResolverConfig() string {
 }
 
 // listen opens ten's listeners. The thread is inside.
+//
+//nolint:contextcheck // nothing here waits
 func (n *Network) listen() (err error) {
 	var plain, transparent net.ListenConfig
 	plain.SetMultipathTCP(false)

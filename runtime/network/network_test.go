@@ -160,7 +160,7 @@ func TestHandOver(t *testing.T) {
 	_, err := dial(ep)
 	must(t, err)
 	second := newManager(t, cfg)
-	if _, err := second.Adopt(n.Ref, n.ID, os.Getpid()); err == nil {
+	if _, err := find(n.ID, os.Getpid()); err == nil {
 		t.Error("the node's own network is adopted")
 	}
 	n, err = second.Adopt(n.Ref, n.ID, program.Process.Pid)

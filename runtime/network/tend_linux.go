@@ -43,6 +43,8 @@ func (m *Manager) Prepare() error {
 }
 
 // check writes the rules if they are missing or out of date. No network is handed out while that fails.
+//
+//nolint:contextcheck // the rules are the manager's, whoever needs them first
 func (m *Manager) check() error {
 	p := policy{group: m.group, neighbours: m.cfg.Addresses}
 	if m.cfg.Servers != nil {
