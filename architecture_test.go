@@ -27,7 +27,7 @@ var allowed = map[string][]string{
 	"api/execws":                 {"api"},
 	"terraform/modules":          {},
 	"api/client":                 {"api"},
-	"cmd/ten":                    {"server", "provider", "runtime/bundle", "runtime/backup", "api"},
+	"cmd/ten":                    {"server", "provider", "runtime/bundle", "runtime/image", "runtime/backup", "api"},
 	"cmd/terraform-provider-ten": {"provider", "server/config"},
 	"provider":                   {"provider", "runtime/bundle", "api"},
 	"provider/acctest":           {"provider", "server", "runtime", "api"},
@@ -35,7 +35,7 @@ var allowed = map[string][]string{
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
 		"server/debug", "server/history", "server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates", "server/usage",
-		"server/scrape", "server/alerts",
+		"server/scrape", "server/alerts", "server/images",
 		"consensus", "runtime", "proxy", "api",
 	},
 	"server/peers":           {"server/peering", "server/config", "consensus", "proxy", "api"},
@@ -48,6 +48,7 @@ var allowed = map[string][]string{
 	"server/debug":           {},
 	"server/history":         {"consensus/state", "api"},
 	"server/alerts":          {"consensus", "runtime/metadata", "api"},
+	"server/images":          {"consensus", "api"},
 	"server/machine":         {"server/config", "runtime", "api"},
 	"server/moves":           {"server/peering", "runtime/replica", "runtime/chunks", "runtime/tree", "api"},
 	"server/servertest":      {"server", "consensus", "runtime", "api"},
@@ -81,6 +82,7 @@ var allowed = map[string][]string{
 	"runtime/archive":        {"runtime/tree"},
 	"runtime/chunks":         {"api"},
 	"runtime/bundle":         {"runtime/chunks", "api"},
+	"runtime/image":          {"runtime/bundle", "runtime/chunks", "api"},
 	"runtime/backup":         {"runtime/chunks", "runtime/replica", "api"},
 	"runtime/replica":        {"runtime/chunks", "runtime/tree", "api"},
 	"runtime/fence":          {},
@@ -104,7 +106,7 @@ const everybodys = "internal"
 
 // onlyTests lists the packages that nothing but tests may import: the provider's
 // acceptance tests need a cluster, which the provider itself must know nothing of.
-var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest"}
+var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest", "internal/registrytest"}
 
 // standardOnly lists the packages that may import nothing but the standard library.
 var standardOnly = []string{"api"}
