@@ -43,6 +43,8 @@ type call struct {
 
 	target *route.Target // the one instance that the host names; nil for weighted traffic
 
+	among func(*route.Target) bool // see [Destination.Among]
+
 	chosen  *route.Target // last
 	claimed *route.Target // of the present attempt
 	backend *route.Backend

@@ -73,7 +73,9 @@ func (p *Proxy) RefusePeerWakes() { p.noPeerWakes.Store(true) }
 func (p *Proxy) ServePeer(w http.ResponseWriter, r *http.Request) {
 	ref, err := api.ParseRef(r.Header.Get(HeaderInstance))
 	if err != nil {
-		p.fail(w, r, &failure{status: http.StatusBadRequest, text: textBadRequest, cause: err})
+		if !p.serveStream(w, r) {
+			p.fail(w, r, &failure{status: http.StatusBadRequest, text: textBadRequest, cause: err})
+		}
 		return
 	}
 	if p.noPeerWakes.Load() && !p.router.IsOpen(ref) {

@@ -18,6 +18,7 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/proxy/guard"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/proxy/upstream"
 	"github.com/tenement-fleet/tenement/proxy/visit"
 	"github.com/tenement-fleet/tenement/proxy/wake"
@@ -77,6 +78,9 @@ type Config struct {
 	Peers Peers
 	// Observer looks at finished requests; nil if nobody does. See also [Proxy.Logged].
 	Observer *visit.Observer
+	// Streams holds the TCP connections that [Proxy.Carry] joins; its owner closes it. Nil makes one
+	// without bounds.
+	Streams *stream.Set
 }
 
 // Proxy is the handler of a node's public port.
@@ -94,6 +98,7 @@ type Proxy struct {
 	allowance time.Duration
 	upstream  upstream.Config
 	peers     Peers
+	streams   *stream.Set
 	openPool  func(api.Endpoint) io.Closer
 	logLimit  *rate.Limiter
 	metrics   *metrics
@@ -140,6 +145,9 @@ func New(cfg Config) (*Proxy, error) {
 		passwords:  guard.NewChecker(password.Matches),
 		pauses:     wake.New(wake.Config{Start: resumed(cfg.Router), PerInstance: cfg.QueuePerInstance, Total: cfg.QueueTotal}),
 		wakes:      wake.New(wake.Config{Start: wakeClosed(cfg.Router, cfg.Waker), PerInstance: cfg.QueuePerInstance, Total: cfg.QueueTotal}),
+	}
+	if p.streams = cfg.Streams; p.streams == nil {
+		p.streams = stream.NewSet(stream.Config{})
 	}
 	p.openPool = func(ep api.Endpoint) io.Closer { return upstream.NewPool(ep, p.poolConfig(ep)) }
 	var err error

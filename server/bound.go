@@ -6,6 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/tenement-fleet/tenement/proxy/front"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/server/config"
 )
 
@@ -20,6 +21,16 @@ const (
 
 // newBound decides how many connections visitors may have.
 func newBound(cfg *config.Config, log *slog.Logger) *front.Bound {
+	return front.NewBound(bounds(cfg, log))
+}
+
+// newStreams allows as many TCP connections to instances again. Both share the descriptors.
+func newStreams(cfg *config.Config) *stream.Set {
+	b := bounds(cfg, slog.New(slog.DiscardHandler))
+	return stream.NewSet(stream.Config{Most: b.Connections, Descriptors: b.Descriptors})
+}
+
+func bounds(cfg *config.Config, log *slog.Logger) front.BoundConfig {
 	b := front.BoundConfig{Connections: cfg.MaxConnections, TrustedProxies: cfg.TrustedNetworks(), ProxyProtocol: cfg.ProxyProtocol, Logger: log}
 	most := 0
 	var info unix.Sysinfo_t
@@ -38,5 +49,5 @@ func newBound(cfg *config.Config, log *slog.Logger) *front.Bound {
 	if b.Connections == 0 {
 		b.Connections = most
 	}
-	return front.NewBound(b)
+	return b
 }

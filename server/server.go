@@ -18,6 +18,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/proxy/front"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
@@ -133,7 +134,7 @@ func run(ctx context.Context, opts *Options, before *predecessor) error {
 	}
 	s := &server{
 		opts: opts, cfg: cfg, able: machine.Examine(ctx, opts.Drivers, cfg.DataDir, opts.simulated), bound: newBound(cfg, opts.Logger),
-		upgrades: make(chan upgrade, 1), ended: make(chan struct{}),
+		upgrades: make(chan upgrade, 1), ended: make(chan struct{}), streams: newStreams(cfg),
 	}
 	defer s.close()
 	if err := s.start(ctx, before); err != nil {
@@ -154,6 +155,7 @@ type server struct {
 	lock    *os.File // on the data directory
 	doors   []*door
 	bound   *front.Bound // of all doors but the admin socket
+	streams *stream.Set  // the TCP connections that are carried to instances
 	node    *node.Node
 	past    []released     // nodes that were released for a successor that failed
 	before  *predecessor   // nil without a predecessor
@@ -213,6 +215,7 @@ func (s *server) nodeConfig(uncounted func(api.Ref) bool) node.Config {
 	return node.Config{
 		Config: s.cfg, Version: s.opts.Version, Logger: s.opts.Logger, Now: s.opts.Now, Drivers: s.opts.Drivers, Machine: s.able,
 		Guard: s.opts.Guard, Fatal: s.opts.Fatal, Upgrade: s.upgrade, HTTPPort: port, Uncounted: uncounted, Bound: s.bound, Start: start,
+		Streams: s.streams,
 	}
 }
 
@@ -353,6 +356,7 @@ func (s *server) close() {
 		}
 		_ = d.Close() // its http server may have done so
 	}
+	s.streams.Close()
 	s.serving.Wait()
 	s.unlock()
 }

@@ -89,18 +89,21 @@ func (p *Pool) Dial(ctx context.Context, deadline time.Time) (*Conn, error) {
 	return newConn(p, nc), nil
 }
 
-// dial tries again while the backlog of a unix socket is full. The kernel refuses at once then, but a
-// program that has just woken to many requests will soon accept.
 func (p *Pool) dial(ctx context.Context, deadline time.Time, http2 bool) (net.Conn, error) {
 	if p.cfg.Dial != nil {
 		ctx, cancel := context.WithDeadline(ctx, deadline)
 		defer cancel()
 		return p.cfg.Dial(ctx, http2)
 	}
-	dialer := net.Dialer{Deadline: deadline, KeepAlive: -1} // a backend is on this machine
+	return Dial(ctx, p.ep, &net.Dialer{Deadline: deadline, KeepAlive: -1}) // a backend is on this machine
+}
+
+// Dial connects to a program by the dialer's deadline. It tries again while the backlog of a unix socket is
+// full. The kernel refuses at once then, but a program that has just woken to many requests will soon accept.
+func Dial(ctx context.Context, ep api.Endpoint, dialer *net.Dialer) (net.Conn, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, 50*time.Millisecond) {
-		nc, err := p.ep.Dial(ctx, &dialer)
-		if err == nil || !errors.Is(err, syscall.EAGAIN) || time.Until(deadline) < pause {
+		nc, err := ep.Dial(ctx, dialer)
+		if err == nil || !errors.Is(err, syscall.EAGAIN) || time.Until(dialer.Deadline) < pause {
 			return nc, err
 		}
 		select {

@@ -11,6 +11,7 @@ import (
 	"github.com/tenement-fleet/tenement/consensus"
 	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/runtime/health"
 	"github.com/tenement-fleet/tenement/server/auth"
 	"github.com/tenement-fleet/tenement/server/httpapi"
@@ -177,6 +178,7 @@ func (n *Node) hindrance(ref api.Ref) string {
 type gate struct {
 	*route.Router
 	uncounted func(api.Ref) bool
+	streams   *stream.Set
 }
 
 // TryClose implements agent.Gate.

@@ -25,6 +25,7 @@ import (
 	"github.com/tenement-fleet/tenement/proxy"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/runtime/agent"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/fence"
@@ -76,6 +77,8 @@ type Config struct {
 	Uncounted func(api.Ref) bool
 	// Bound limits the listeners' connections. The node exports its metrics.
 	Bound *front.Bound
+	// Streams holds the TCP connections that are carried to instances, and the sockets for the next node.
+	Streams *stream.Set
 	// Start is for the history.
 	Start Start
 }
@@ -117,6 +120,8 @@ type Node struct {
 	certificates *certificates.Keeper
 	history      *history.Store
 
+	tcp tcp
+
 	observers observers
 	alerts    *alerts.Keeper
 
@@ -146,6 +151,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	for _, step := range []func(context.Context, Config) error{
 		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
 		n.openObservers, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
+		n.openTCP,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err
@@ -296,7 +302,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 	a, err := agent.New(agent.Config{
 		NodeID: n.consensus.ID(), DataDir: n.cfg.DataDir,
 		RunDir: n.path("run"), SocketDir: n.path("sock"),
-		Drivers: opts.Drivers, Limits: n.able.Limits, Hidden: n.hiddenPaths(), Specs: n.specs(), Gate: gate{n.router, opts.Uncounted}, Output: n.logs,
+		Drivers: opts.Drivers, Limits: n.able.Limits, Hidden: n.hiddenPaths(), Specs: n.specs(), Gate: gate{n.router, opts.Uncounted, opts.Streams}, Output: n.logs,
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
 		Data:    n.dataSources(),
 		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
@@ -371,7 +377,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	n.proxy, err = proxy.New(proxy.Config{
 		Router: n.router, Waker: ask, Creator: ask, Observer: n.observers.hook,
 		Local: n.api, Logger: n.log, Registerer: n.registry, Now: opts.Now, Peers: n.peers.Port,
-		TrustedProxies: trusted,
+		TrustedProxies: trusted, Streams: opts.Streams,
 	})
 	if err != nil {
 		return err

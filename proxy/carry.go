@@ -1,0 +1,178 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"strconv"
+	"time"
+
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/proxy/stream"
+	"github.com/tenement-fleet/tenement/proxy/upstream"
+)
+
+// StreamSource is the address from which programs on a loopback see TCP connections come. Databases
+// trust 127.0.0.1.
+var StreamSource = netip.AddrFrom4([4]byte{127, 0, 10, 1})
+
+// streamDial bounds making a connection to a program.
+const streamDial = 10 * time.Second
+
+// Destination is where a TCP connection goes.
+type Destination struct {
+	Service string
+	// ID names the instance. Without it the weights choose one.
+	ID string
+	// Among, if set, lets only some instances be chosen or named. It must be quick.
+	Among func(*route.Target) bool
+	// Port is a port of the instance; 0 is its endpoint. An instance that is not on a private network
+	// has no other.
+	Port int
+	// Host is the name that the client has asked for, for the access log.
+	Host string
+}
+
+// Carry joins a TCP connection to an instance, on this node or another, and wakes the instance if need
+// be. It takes the connection over and returns once bytes flow, or with the reason why it has reset the
+// connection. The connection outlives ctx. Caller is what the connection is counted by, for its bound.
+func (p *Proxy) Carry(ctx context.Context, conn net.Conn, caller string, to Destination) error {
+	place, err := p.streams.Admit(conn, stream.Client{Name: caller})
+	if err != nil {
+		stream.Reset(conn)
+		return err
+	}
+	defer place.Leave()
+	return p.CarryAdmitted(ctx, place, stream.End{Conn: conn}, to)
+}
+
+// CarryAdmitted is Carry for a connection that has its place.
+func (p *Proxy) CarryAdmitted(ctx context.Context, place *stream.Place, client stream.End, to Destination) error {
+	info := stream.Info{Address: client.Conn.RemoteAddr().String(), Host: to.Host, Began: p.now()}
+	err := p.reach(ctx, to, false, func(target *route.Target, backend *route.Backend, program stream.End) {
+		if info.Instance = target.Ref(); backend.Peer != nil {
+			info.Node = backend.Endpoint.Address
+		}
+		place.Join(info, client, program)
+	})
+	if err == nil {
+		return nil
+	}
+	stream.Reset(client.Conn)
+	reason := stream.ReasonUnavailable
+	if failureOf(err).status == http.StatusNotFound {
+		reason = stream.ReasonUnknown
+	}
+	p.RefuseStream(reason, info.Address, to.Service, err)
+	return fmt.Errorf("connect to service %s: %w", to.Service, err)
+}
+
+// RefuseStream counts and logs a TCP connection that reaches no instance. Its client can't be told why.
+func (p *Proxy) RefuseStream(reason stream.Reason, client, service string, why error) {
+	p.streams.Refused(reason)
+	switch {
+	case errors.Is(why, errClientGone):
+	case p.logLimit.Allow():
+		p.log.Info("TCP connection refused", "service", service, "client", client, "reason", why)
+	default:
+		p.metrics.unlogged.Inc()
+	}
+}
+
+// reach connects to an instance as a request would, and calls join while the instance is claimed.
+// Nothing of the client's has been sent before, so every failure may be followed by another attempt.
+func (p *Proxy) reach(ctx context.Context, to Destination, peer bool, join func(*route.Target, *route.Backend, stream.End)) error {
+	c, err := p.streamCall(ctx, to, peer)
+	if err != nil {
+		return err
+	}
+	for dials := 0; ; {
+		target, backend, err := c.acquire() //nolint:contextcheck // the call carries it
+		if err != nil {
+			return err
+		}
+		var program stream.End
+		if backend.Peer != nil {
+			program, err = c.dialPeer(ctx, target, backend, to.Port)
+		} else {
+			program.Conn, err = c.dialProgram(ctx, backend.Endpoint, to.Port)
+		}
+		if err == nil {
+			join(target, backend, program)
+		}
+		target.Release(backend, p.now())
+		switch {
+		case err == nil, c.gone():
+			return err
+		case c.unreached(backend, err):
+		case errors.Is(err, upstream.ErrNotSent) && dials < maxDials && !isTimeout(err):
+			dials++
+		case errors.Is(err, errPeerFailed) && c.target == nil && dials < maxCrashes:
+			dials++
+		default:
+			return err
+		}
+		p.metrics.retries.Inc()
+		if c.avoid = target; backend.Peer == nil {
+			c.failed = backend
+		}
+	}
+}
+
+// streamCall returns a call that only chooses, wakes and claims. Its request is empty.
+func (p *Proxy) streamCall(ctx context.Context, to Destination, peer bool) (*call, error) {
+	c := &call{p: p, r: new(http.Request).WithContext(ctx), peer: peer, among: to.Among, woken: true} // a woken call begins no trace
+	var ok bool
+	if c.service, ok = p.router.Service(to.Service); ok {
+		c.spec = c.service.Spec()
+	}
+	if ok = c.spec != nil; ok && to.ID != "" {
+		c.target, ok = c.service.Visible(to.ID)
+	}
+	switch {
+	case !ok && peer:
+		return nil, errMovedOn
+	case !ok, c.target != nil && to.Among != nil && !to.Among(c.target):
+		return nil, &failure{status: http.StatusNotFound, cause: fmt.Errorf("there is no instance %s:%s for this client", to.Service, cmp.Or(to.ID, "*"))}
+	}
+	return c, nil
+}
+
+// dialProgram connects to a program of this node.
+func (c *call) dialProgram(ctx context.Context, ep api.Endpoint, port int) (net.Conn, error) {
+	ep, err := c.atPort(ep, port)
+	if err != nil {
+		return nil, err
+	}
+	dialer := net.Dialer{Deadline: time.Now().Add(streamDial), KeepAlive: -1}
+	switch addr := addressOf(ep).Addr(); {
+	case addr.Is4():
+		dialer.LocalAddr, dialer.Control = &net.TCPAddr{IP: StreamSource.AsSlice()}, stream.LatePort
+	case addr.IsLoopback():
+		return nil, errors.New("the program listens on ::1 only, where it would take every client for a local one: let it listen on 127.0.0.1")
+	}
+	conn, err := upstream.Dial(ctx, ep, &dialer)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", upstream.ErrNotSent, err)
+	}
+	return conn, nil
+}
+
+// addressOf returns the address of an endpoint; zero for a unix socket.
+func addressOf(ep api.Endpoint) netip.AddrPort {
+	addr, _ := netip.ParseAddrPort(ep.Address)
+	return addr
+}
+
+// atPort returns the endpoint for a port of an instance.
+func (c *call) atPort(ep api.Endpoint, port int) (api.Endpoint, error) {
+	if port == 0 || strconv.Itoa(port) == strconv.Itoa(int(addressOf(ep).Port())) {
+		return ep, nil
+	}
+	return ep, fmt.Errorf(`port %d is not that of service %s: only with network = "private" a program has further ones`, port, c.spec.Name)
+}
