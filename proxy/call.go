@@ -43,8 +43,6 @@ type call struct {
 
 	target *route.Target // the one instance that the host names; nil for weighted traffic
 
-	among func(*route.Target) bool // see [Destination.Among]
-
 	chosen  *route.Target // last
 	claimed *route.Target // of the present attempt
 	backend *route.Backend
@@ -69,6 +67,8 @@ type call struct {
 	status  int            // of the response, once its head is written
 	sent    bool           // part of the body was read from the client: never send again
 	cut     *bool          // set once this proxy stopped reading from the client: whether the client was gone then
+
+	picker func(avoid *route.Target) *route.Target // see [Destination.Pick]
 }
 
 // forward forwards a request that belongs to a service. A request from a peer only goes to an

@@ -29,8 +29,9 @@ type Destination struct {
 	Service string
 	// ID names the instance. Without it the weights choose one.
 	ID string
-	// Among, if set, lets only some instances be chosen or named. It must be quick.
-	Among func(*route.Target) bool
+	// Pick, if set, chooses in place of [route.Service.Pick], such as among the instances that a client
+	// may reach.
+	Pick func(avoid *route.Target) *route.Target
 	// Port is a port of the instance; 0 is its endpoint. An instance that is not on a private network
 	// has no other.
 	Port int
@@ -126,7 +127,7 @@ func (p *Proxy) reach(ctx context.Context, to Destination, peer bool, join func(
 
 // streamCall returns a call that only chooses, wakes and claims. Its request is empty.
 func (p *Proxy) streamCall(ctx context.Context, to Destination, peer bool) (*call, error) {
-	c := &call{p: p, r: new(http.Request).WithContext(ctx), peer: peer, among: to.Among, woken: true} // a woken call begins no trace
+	c := &call{p: p, r: new(http.Request).WithContext(ctx), peer: peer, picker: to.Pick, woken: true} // a woken call begins no trace
 	var ok bool
 	if c.service, ok = p.router.Service(to.Service); ok {
 		c.spec = c.service.Spec()
@@ -137,8 +138,8 @@ func (p *Proxy) streamCall(ctx context.Context, to Destination, peer bool) (*cal
 	switch {
 	case !ok && peer:
 		return nil, errMovedOn
-	case !ok, c.target != nil && to.Among != nil && !to.Among(c.target):
-		return nil, &failure{status: http.StatusNotFound, cause: fmt.Errorf("there is no instance %s:%s for this client", to.Service, cmp.Or(to.ID, "*"))}
+	case !ok:
+		return nil, &failure{status: http.StatusNotFound, cause: fmt.Errorf("there is no instance %s:%s", to.Service, cmp.Or(to.ID, "*"))}
 	}
 	return c, nil
 }

@@ -83,10 +83,10 @@ func resumed(router *route.Router) func(context.Context, api.Ref) error {
 
 // pick returns the instance to try next for a request that names none.
 func (c *call) pick() *route.Target {
-	if c.among != nil {
-		return c.service.PickAmong(c.avoid, c.among)
-	}
 	if c.route == nil {
+		if c.picker != nil {
+			return c.picker(c.avoid)
+		}
 		return c.service.Pick(c.avoid)
 	}
 	for range 1 + maxCrashes {
