@@ -44,29 +44,39 @@ type Destination struct {
 // connection. The connection outlives ctx. Caller is what the connection is counted by, for its bound.
 func (p *Proxy) Carry(ctx context.Context, conn net.Conn, caller string, to Destination) error {
 	place, err := p.streams.Admit(conn, stream.Client{Name: caller})
+	if err == nil {
+		defer place.Leave()
+		err = p.Join(ctx, place, conn.RemoteAddr(), to, func(*stream.End) (stream.End, error) { return stream.End{Conn: conn}, nil })
+	}
 	if err != nil {
 		stream.Reset(conn)
-		return err
 	}
-	defer place.Leave()
-	return p.CarryAdmitted(ctx, place, stream.End{Conn: conn}, to)
+	return err
 }
 
-// CarryAdmitted is Carry for a connection that has its place.
-func (p *Proxy) CarryAdmitted(ctx context.Context, place *stream.Place, client stream.End, to Destination) error {
-	info := stream.Info{Address: client.Conn.RemoteAddr().String(), Host: to.Host, Began: p.now()}
+// Join is Carry for a client that has its place. Once the program is reached, greet returns the client's
+// end. After an error the caller still has the client's connection.
+func (p *Proxy) Join(ctx context.Context, place *stream.Place, from net.Addr, to Destination, greet func(program *stream.End) (stream.End, error)) error {
+	info := stream.Info{Address: from.String(), Host: to.Host, Began: p.now()}
+	var errGreet error
 	err := p.reach(ctx, to, false, func(target *route.Target, backend *route.Backend, program stream.End) {
 		if info.Instance = target.Ref(); backend.Peer != nil {
 			info.Node = backend.Endpoint.Address
 		}
+		var client stream.End
+		if client, errGreet = greet(&program); errGreet != nil {
+			stream.Reset(program.Conn)
+			return
+		}
 		place.Join(info, client, program)
 	})
-	if err == nil {
+	if err = cmp.Or(err, errGreet); err == nil {
 		return nil
 	}
-	stream.Reset(client.Conn)
 	reason := stream.ReasonUnavailable
-	if failureOf(err).status == http.StatusNotFound {
+	if errGreet != nil {
+		reason = stream.ReasonHandshake
+	} else if failureOf(err).status == http.StatusNotFound {
 		reason = stream.ReasonUnknown
 	}
 	p.RefuseStream(reason, info.Address, to.Service, err)
@@ -133,7 +143,7 @@ func (p *Proxy) streamCall(ctx context.Context, to Destination, peer bool) (*cal
 		c.spec = c.service.Spec()
 	}
 	if ok = c.spec != nil; ok && to.ID != "" {
-		c.target, ok = c.service.Visible(to.ID)
+		c.target, ok = c.service.Target(to.ID)
 	}
 	switch {
 	case !ok && peer:

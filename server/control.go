@@ -29,6 +29,8 @@ const (
 type control struct {
 	conn *net.UnixConn
 	in   *bufio.Reader // for words: nothing else comes before the last of them
+
+	streams *net.UnixConn // comes with wordGo; nil before, and from an older predecessor
 }
 
 // newControl takes f over.
@@ -37,7 +39,9 @@ func newControl(f *os.File) (*control, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open control connection: %w", err)
 	}
-	return &control{conn: conn, in: bufio.NewReader(conn)}, nil
+	c := &control{conn: conn}
+	c.in = bufio.NewReader(c)
+	return c, nil
 }
 
 func (c *control) say(word, rest string) error {

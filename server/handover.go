@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 )
 
 // envHandover tells a successor which descriptors it inherits, from 3 on: the control
@@ -180,10 +181,10 @@ func startSuccessor(program string, args []string, doors []*door, contained bool
 
 // takeOver tells the successor that the data directory is free, and returns once the successor serves.
 // On an error the successor has ended.
-func (s *successor) takeOver(ctx context.Context) error {
+func (s *successor) takeOver(ctx context.Context, streams *stream.Set) error {
 	ctx, cancel := context.WithTimeout(ctx, successorServing)
 	defer cancel()
-	err := s.conn.say(wordGo, "")
+	err := s.conn.sayGo(streams)
 	if err == nil {
 		_, err = s.conn.await(ctx, wordServing)
 	}
@@ -196,6 +197,7 @@ func (s *successor) takeOver(ctx context.Context) error {
 // abandon ends the successor and waits for it. It returns cause, with the exit status if that helps.
 func (s *successor) abandon(cause error) error {
 	_ = s.conn.conn.Close()
+	s.conn.closeStreams()
 	if !errors.Is(cause, errHungUp) {
 		_ = s.cmd.Process.Kill() // fails if it has ended
 		s.wait()

@@ -163,6 +163,8 @@ type server struct {
 	serving sync.WaitGroup // the doors' accept loops, and the reports to the service manager
 	web     atomic.Pointer[certificates.Keeper]
 
+	receiving sync.WaitGroup // see receiveStreams
+
 	reachable bool // reportAlive has reached the port for visitors before
 
 	upgrading atomic.Bool  // allows one upgrade at a time
@@ -180,6 +182,9 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 	if err := before.takeOver(ctx, s.opts.Version); err != nil {
 		return fmt.Errorf("take over from the running server: %w", err)
 	}
+	if err := s.receiveShelf(); err != nil {
+		return err
+	}
 	if err := s.lockDir(ctx); err != nil {
 		return err
 	}
@@ -192,6 +197,7 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 	}
 	s.openDoors(before) //nolint:contextcheck // each handshake has its own
 	s.serve()
+	s.receiveStreams()
 	if err := before.confirm(); err != nil {
 		s.opts.Logger.Warn("the predecessor does not hear that this server serves", "error", err)
 	}
@@ -330,7 +336,10 @@ func (s *server) end(ctx context.Context, how endReason) error {
 	for _, d := range s.doors {
 		_ = d.Close() // new clients are refused at once
 	}
-	if err := within.Limit(ctx, limit, func(ctx context.Context) error { return s.drain(ctx, func(*door) bool { return true }) }); err != nil {
+	s.node.ClosePorts()
+	if err := within.Limit(ctx, limit, func(ctx context.Context) error {
+		return errors.Join(s.drain(ctx, func(*door) bool { return true }), s.streams.Drain(ctx))
+	}); err != nil {
 		s.opts.Logger.Info("connections are cut off", "error", err)
 	}
 	var errs []error
@@ -356,7 +365,7 @@ func (s *server) close() {
 		}
 		_ = d.Close() // its http server may have done so
 	}
-	s.streams.Close()
+	s.closeStreams()
 	s.serving.Wait()
 	s.unlock()
 }

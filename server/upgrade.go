@@ -73,7 +73,7 @@ func (s *server) replace(ctx context.Context, u upgrade) (replaced bool, err err
 		s.opts.Logger.Warn("closing the node for the successor", "error", err)
 	}
 	s.unlock()
-	if err := next.takeOver(ctx); err != nil {
+	if err := next.takeOver(ctx, s.streams); err != nil {
 		return false, errors.Join(err, s.takeBack(context.WithoutCancel(ctx), old))
 	}
 	s.tellManager("MAINPID=" + strconv.Itoa(next.pid)) // only the main process may send this
@@ -131,6 +131,7 @@ func (s *server) takeBack(ctx context.Context, old *node.Node) error {
 		return fmt.Errorf("take back: %w", err)
 	}
 	s.node = n
+	s.streams.ClearShelf()
 	s.serve()
 	return nil
 }
@@ -140,8 +141,10 @@ func (s *server) takeBack(ctx context.Context, old *node.Node) error {
 func (s *server) linger(ctx context.Context, old *node.Node, next *successor) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	limit := time.AfterFunc(drainUnheard, cancel)
+	limit := time.NewTimer(drainUnheard)
 	defer limit.Stop()
+	s.serving.Go(func() { s.sendStreams(ctx, next) })
+	s.serving.Go(func() { s.cutOff(ctx, limit, cancel) })
 	s.serving.Go(func() {
 		err := next.conn.reportUnderWay(ctx, func() ([]api.Ref, bool) { return s.underWay(old) }, func() { limit.Reset(drainReplaced) })
 		if err != nil && ctx.Err() == nil {
@@ -173,7 +176,7 @@ func (s *server) linger(ctx context.Context, old *node.Node, next *successor) {
 		d.relay.serve(web)
 	})
 	err := errors.Join(s.drain(ctx, func(d *door) bool { return d.name != listenerPassed }), s.before.awaitEnd(ctx))
-	err = errors.Join(err, s.drain(ctx, func(d *door) bool { return d.name == listenerPassed }), old.DrainPeers(ctx))
+	err = errors.Join(err, s.drain(ctx, func(d *door) bool { return d.name == listenerPassed }), old.DrainPeers(ctx), s.streams.AwaitEmpty(ctx))
 	if err != nil {
 		s.opts.Logger.Info("connections that outlast the hand-over are cut off", "error", err)
 	}

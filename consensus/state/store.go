@@ -91,6 +91,9 @@ func (w *writer) apply(c *Command) Result {
 	t := &w.txn
 	*t = txn{data: w.data, at: w.index + 1, now: c.Time, remember: c.Remember}
 	object, err := op.apply(t)
+	if err == nil {
+		err = t.checkListen(c)
+	}
 	if err != nil {
 		return Result{Err: err}
 	}

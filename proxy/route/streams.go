@@ -48,10 +48,10 @@ func (s *Service) PickAmong(avoid *Target, among func(*Target) bool) *Target {
 	return t
 }
 
-// Visible returns the instance of that id, unless only stored routes still lead to it.
-func (s *Service) Visible(id string) (*Target, bool) {
-	t, ok := s.Target(id)
-	return t, ok && !t.retired()
+// Weighs reports whether weighted traffic has an instance that a filter lets through. Unlike a pick it
+// takes no turn.
+func (s *Service) Weighs(among func(*Target) bool) bool {
+	return slices.ContainsFunc(s.current().groups, func(g *group) bool { return slices.ContainsFunc(g.members, among) })
 }
 
 // Admits reports whether the guards of the instance's default hosts let a TCP connection in. A

@@ -34,7 +34,9 @@ type packed struct {
 	Info  Info          `json:"info"`
 	Quiet time.Duration `json:"quiet"`
 	Asked bool          `json:"asked,omitempty"`
-	Flows [2]packedFlow `json:"flows"`
+	// Screened says that nobody has spoken yet, see [Screen].
+	Screened bool          `json:"screened,omitempty"`
+	Flows    [2]packedFlow `json:"flows"`
 }
 
 // packedFlow is a flow, and the records of the end that it reads from.
@@ -197,6 +199,7 @@ func (st *stream) setDeadline(t time.Time) {
 
 func (st *stream) pack() *packed {
 	p := &packed{Info: st.info, Quiet: time.Since(st.set.base) - time.Duration(st.last.Load()), Asked: st.asked.Load()}
+	p.Screened = st.first.Load() == undecided
 	for dir, f := range st.flows {
 		p.Flows[dir] = packedFlow{Pending: f.pending, EOF: f.eof, Shut: f.shut, Bytes: f.bytes, Records: st.ends[dir].records}
 	}
@@ -258,6 +261,9 @@ func (s *Set) unpack(p *packed, fds []int) *stream {
 	st := newStream(s, p.Info, End{Conn: client, Records: p.Flows[0].Records}, End{Conn: program, Records: p.Flows[1].Records})
 	st.last.Add(-int64(p.Quiet))
 	st.asked.Store(p.Asked)
+	if p.Screened {
+		st.first.Store(undecided)
+	}
 	for dir, f := range p.Flows {
 		st.flows[dir] = flow{pending: f.Pending, eof: f.EOF, shut: f.Shut, bytes: f.Bytes}
 	}

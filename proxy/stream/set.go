@@ -186,6 +186,7 @@ func (p *Place) Join(info Info, client, program End) {
 	p.taken = true
 	s.add(st)
 	st.tally.total.Add(1)
+	st.tally.bytes[toProgram].Add(uint64(len(client.Early)))
 	s.start(st)
 }
 
@@ -302,6 +303,30 @@ func (s *Set) AwaitEmpty(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// Len returns how many connections have a place.
+func (s *Set) Len() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.places
+}
+
+// Drain closes each stream as soon as it is idle. It returns when none is left, or with ctx's cause.
+func (s *Set) Drain(ctx context.Context) error {
+	look := time.NewTicker(idleLook)
+	defer look.Stop()
+	for s.Len() > 0 {
+		for _, st := range s.find((*stream).idle) {
+			st.end(false)
+		}
+		select {
+		case <-look.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
 }
 
 // Close ends all streams, and refuses new ones.

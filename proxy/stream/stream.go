@@ -36,10 +36,12 @@ var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 30 * time.Second, Interv
 type End struct {
 	// Conn is a TCP or unix connection, or TLS over one. A stream with TLS can't be handed over.
 	Conn net.Conn
-	// Early is what has been read from Conn already.
+	// Early is what has been read from a client already.
 	Early []byte
 	// Records is set on a connection to another server.
 	Records *Records
+	// Screen may be set on a client that has sent nothing yet.
+	Screen Screen
 }
 
 // socketOf returns the connection at the bottom of all layers.
@@ -94,6 +96,9 @@ type stream struct {
 	flows [2]flow
 	tally *tally
 
+	screen Screen       // nil after a hand-over
+	first  atomic.Int32 // see screened
+
 	// Guarded by Set.mu.
 	release func()
 	stopped chan struct{} // closed when the flows have stopped
@@ -127,11 +132,11 @@ func newStream(set *Set, info Info, client, program End) *stream {
 	st := &stream{set: set, info: info, ends: [2]end{newEnd(client), newEnd(program)}}
 	st.last.Store(int64(time.Since(set.base)))
 	st.asked.Store(len(client.Early) > 0)
-	for dir, early := range [][]byte{client.Early, program.Early} {
-		if r := st.ends[1-dir].records; r != nil {
-			early = r.sealAll(early)
-		}
-		st.flows[dir].pending = early
+	if st.screen = client.Screen; st.screen != nil {
+		st.first.Store(undecided)
+	}
+	if st.flows[toProgram].pending = client.Early; program.Records != nil {
+		st.flows[toProgram].pending = program.Records.sealAll(client.Early)
 	}
 	return st
 }
@@ -271,6 +276,9 @@ func (st *stream) copy(dir int) error {
 		}
 	}
 	if len(out) > 0 {
+		if st.screened(dir, out) {
+			return net.ErrClosed
+		}
 		st.note(dir, len(out))
 	}
 	if seals != nil {

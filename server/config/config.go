@@ -274,6 +274,7 @@ func (l *loader) load() (*Config, error) {
 	l.readAlerts()
 	l.checkSockets()
 	l.checkFixedPorts()
+	l.checkListen()
 	l.cfg.Warnings = l.warnings()
 	l.cfg.Missing.sort()
 	if err := l.problems.err(); err != nil {

@@ -23,6 +23,8 @@ type cluster struct {
 	*consensus.Node
 	able machine.Abilities
 	keys *secret.Keyring // seals the secrets of instances
+
+	ports []string // this server's own
 }
 
 // View implements httpapi.Cluster.
@@ -38,6 +40,9 @@ func (c cluster) PutService(ctx context.Context, s *api.Service, ifMatch *uint64
 
 // checkRunnable returns an error if no node can run a service.
 func (c cluster) checkRunnable(s *api.Service) error {
+	if err := c.checkListen(s); err != nil {
+		return err
+	}
 	err := c.able.Check(s)
 	if err != nil && c.runsElsewhere(s) {
 		return nil

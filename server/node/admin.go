@@ -48,8 +48,11 @@ func (a admin) Status(ctx context.Context) api.ClusterStatus {
 	asking.Go(func() { out.StoreProblems = a.bundles.ClusterProblems(ctx, statusWait) })
 	var lacking []api.Health
 	asking.Go(func() { lacking = a.replicas.ClusterProblems(ctx, statusWait) })
+	var closed []api.Health
+	asking.Go(func() { closed = a.clusterPortProblems(ctx) })
 	a.addProbes(ctx, out.Members)
 	asking.Wait()
+	out.StoreProblems = append(out.StoreProblems, closed...)
 	out.StoreProblems = append(out.StoreProblems, a.backups.Problems()...)
 	out.StoreProblems = append(out.StoreProblems, lacking...)
 	out.StoreProblems = append(out.StoreProblems, a.certificates.Problems()...)

@@ -150,8 +150,8 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
 		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
-		n.openObservers, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start,
-		n.openTCP,
+		n.openObservers, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.openTCP, n.start,
+		n.serveTCP,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err
@@ -349,7 +349,7 @@ func (n *Node) openFence(opts Config) (err error) {
 func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	here := replicated{local{Agent: n.agent, node: n.consensus, storage: n.storage, assigned: n.specs().Assigned, now: n.now}, n.replicas}
 	all := anywhere{calls: n.calls, node: n.consensus, agent: n.agent}
-	c := cluster{Node: n.consensus, able: n.able, keys: n.peers.Keyring}
+	c := cluster{Node: n.consensus, able: n.able, keys: n.peers.Keyring, ports: n.ownPorts()}
 	provider, err := n.openProvider(opts.Version)
 	if err != nil {
 		return err
@@ -387,7 +387,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		History: allHistory{n}, Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates, Tickets: n.api,
 		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider, Metrics: metrics.Exporter,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
-		Usage: n.usage.meter,
+		Usage: n.usage.meter, PortProblems: n.portProblems,
 	}
 	n.peers.Port.SetHandler(peering.Handler(n.calls.Here))
 	return nil
@@ -413,6 +413,7 @@ func (n *Node) gossipAddresses() (out []string) {
 
 // Close stops the node's parts in reverse order. The programs keep running.
 func (n *Node) Close() error {
+	n.tcp.close()
 	if n.proxy != nil {
 		n.proxy.Close()
 	}

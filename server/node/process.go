@@ -58,7 +58,10 @@ func (n *Node) EndStreams() { n.api.Close() }
 func (n *Node) AwaitWakes(ctx context.Context) error { return n.proxy.AwaitWakes(ctx) }
 
 // HandOver tells the node that a successor is about to take over.
-func (n *Node) HandOver() { n.proxy.RefusePeerWakes() }
+func (n *Node) HandOver() {
+	n.proxy.RefusePeerWakes()
+	n.tcp.handOver()
+}
 
 // InFlight returns how many requests for an instance are under way here.
 func (n *Node) InFlight(ref api.Ref) int { return n.router.InFlight(ref) }

@@ -15,12 +15,20 @@ type changes interface {
 	Events(after uint64) (events []api.Event, changed <-chan struct{}, ok bool)
 }
 
+// follower hears of the state's changes after the routing table.
+type follower interface {
+	reset(*state.View)
+	apply(api.Event)
+}
+
 // pump carries changes of the replicated state to the routing table and the agent, in
 // order.
 type pump struct {
 	node    changes
 	router  *route.Router
 	changed func(api.Ref) // the agent's level trigger
+
+	follower follower // may be nil
 
 	// Every instance that the agent still knows is in view or in batch. Batch holds the events after
 	// view.
@@ -44,6 +52,9 @@ func (p *pump) reset() {
 	}
 	p.router.Reset(p.view.Services(), p.view.Instances(""))
 	p.router.ResetRoutes(p.view.Routes())
+	if p.follower != nil {
+		p.follower.reset(p.view)
+	}
 	p.advanceTo(p.view.Index())
 }
 
@@ -118,6 +129,9 @@ func (p *pump) reroute(events []api.Event) int {
 }
 
 func (p *pump) apply(e api.Event) {
+	if p.follower != nil {
+		defer p.follower.apply(e)
+	}
 	switch e.Type {
 	case api.EventServiceUpdated:
 		p.router.PutService(e.Service)

@@ -63,6 +63,7 @@ var endpoints = []struct {
 	{"POST /bundles/hold", "{}", false},
 	{"POST /bundles/held", "[]", false},
 	{"POST /bundles/problems", "", false},
+	{"POST /ports/problems", "", false},
 	{"POST /bundles/sweep", "{}", false},
 	{"POST /backups", "{}", false},
 	{"POST /backups/write", "{}", false},
