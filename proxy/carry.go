@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"strconv"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -156,6 +155,7 @@ func (p *Proxy) streamCall(ctx context.Context, to Destination, peer bool) (*cal
 
 // dialProgram connects to a program of this node.
 func (c *call) dialProgram(ctx context.Context, ep api.Endpoint, port int) (net.Conn, error) {
+	own := ep
 	ep, err := c.atPort(ep, port)
 	if err != nil {
 		return nil, err
@@ -168,13 +168,14 @@ func (c *call) dialProgram(ctx context.Context, ep api.Endpoint, port int) (net.
 		return nil, errors.New("the program listens on ::1 only, where it would take every client for a local one: let it listen on 127.0.0.1")
 	}
 	conn, err := upstream.Dial(ctx, ep, &dialer)
-	if err != nil {
+	if err != nil && ep == own { // another port that is closed says nothing about the program
 		return nil, fmt.Errorf("%w: %w", upstream.ErrNotSent, err)
 	}
-	return conn, nil
+	return conn, err
 }
 
-// addressOf returns the address of an endpoint; zero for a unix socket.
+// addressOf returns the address of an endpoint on the node's network; zero for any other. A private network
+// has a source address of its own.
 func addressOf(ep api.Endpoint) netip.AddrPort {
 	addr, _ := netip.ParseAddrPort(ep.Address)
 	return addr
@@ -182,8 +183,11 @@ func addressOf(ep api.Endpoint) netip.AddrPort {
 
 // atPort returns the endpoint for a port of an instance.
 func (c *call) atPort(ep api.Endpoint, port int) (api.Endpoint, error) {
-	if port == 0 || strconv.Itoa(port) == strconv.Itoa(int(addressOf(ep).Port())) {
+	if port == 0 || port == int(addressOf(ep).Port()) {
 		return ep, nil
+	}
+	if other, ok := ep.WithPort(port); ok {
+		return other, nil
 	}
 	return ep, fmt.Errorf(`port %d is not that of service %s: only with network = "private" a program has further ones`, port, c.spec.Name)
 }

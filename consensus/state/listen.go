@@ -5,7 +5,7 @@ import "github.com/tenement-fleet/tenement/api"
 // checkListen refuses a user's write after which two services need one port of the servers. It looks at
 // the outcome, so that one file can swap ports.
 func (t *txn) checkListen(c *Command) error {
-	if c.PutService == nil && c.ChangeService == nil && c.SyncFile == nil {
+	if c.PutService == nil && c.SyncFile == nil && c.Deploy == nil && c.Rollback == nil {
 		return nil
 	}
 	for i := range t.events {

@@ -66,6 +66,7 @@ data_dir = "state"
 bind = "127.0.0.1"
 http_bind = "127.0.0.2"
 close_metadata = true
+private_addresses = "10.213.0.0/16"
 port = 9090
 tls_port = 9443
 proxy_protocol = true
@@ -180,7 +181,7 @@ func TestFull(t *testing.T) {
 	want := &Config{
 		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		File: filepath.Join(dir, fileName), DataDir: filepath.Join(dir, "state"),
-		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
+		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, PrivateAddresses: "10.213.0.0/16", Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
 
 		ProxyProtocol: true, FastLane: true,
@@ -247,6 +248,10 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	const replicated = "[service.a]\ncommand = 'true'\nstorage_replicas = 2\nstorage_replicate_every = 60\n"
 	r, _ := load(t, replicated) // the full file keeps no data
 	to.StorageReplicas, to.StorageReplicateEvery = r.Services[0].StorageReplicas, r.Services[0].StorageReplicateEvery
+	i, _ := load(t, imaged) // an image excludes a bundle and a rootfs
+	from = i.Services[0]
+	to.Image, to.User, to.WritableRoot, to.StopSignal = from.Image, from.User, from.WritableRoot, from.StopSignal
+	to.HealthCommand, to.Listen, to.Allow = from.HealthCommand, from.Listen, from.Allow
 	c.InstanceSettings, c.MetricsPublic = d.InstanceSettings, d.MetricsPublic
 	b, _ := load(t, backedUp)
 	c.Backup = b.Backup
@@ -290,7 +295,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 		}
 	}
 	for _, k := range names(serviceKeys) {
-		if !strings.Contains(full+deployed+replicated, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
+		if !strings.Contains(full+deployed+replicated+imaged, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
 			t.Errorf("the full file lacks service.NAME.%s", k)
 		}
 	}
@@ -301,6 +306,7 @@ func TestRenderRoundTrip(t *testing.T) {
 		"empty":    "",
 		"full":     full,
 		"deployed": deployed,
+		"image":    imaged,
 		"backup":   backedUp,
 		"traces":   traced,
 		"alert":    alerted,
