@@ -279,6 +279,7 @@ func (l *loader) load() (*Config, error) {
 	l.readRegistries()
 	l.checkSockets()
 	l.checkFixedPorts()
+	l.checkListen()
 	l.cfg.Warnings = l.warnings()
 	l.cfg.Missing.sort()
 	if err := l.problems.err(); err != nil {
