@@ -56,7 +56,7 @@ func TestQuestionAboutSecretsSendsNothing(t *testing.T) {
 
 func TestBuildOutputIsCleaned(t *testing.T) {
 	var stderr bytes.Buffer
-	out := &buildOutput{app: &app{stderr: &stderr}}
+	out := &buildOutput{app: &app{stderr: &stderr}, word: "build"}
 	for _, part := range []string{"one\r\ntw", "o\x1b[2J\nrest"} {
 		fmt.Fprint(out, part)
 	}

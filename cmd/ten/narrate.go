@@ -96,6 +96,7 @@ func (n *narrator) print() {
 // buildOutput shows the output of a build line by line.
 type buildOutput struct {
 	app  *app
+	word string // begins each line
 	line bytes.Buffer
 }
 
@@ -117,7 +118,7 @@ func (o *buildOutput) Write(p []byte) (int, error) {
 
 func (o *buildOutput) flush() {
 	if o.line.Len() > 0 {
-		o.app.tell("build", o.line.String())
+		o.app.tell(o.word, o.line.String())
 		o.line.Reset()
 	}
 }

@@ -93,7 +93,11 @@ func (a *app) awaitRollout(ctx context.Context, s *api.Service, p patience) (rol
 		say := func(r *api.Rollout) { n.say(string(r.State)+string(r.Phase), progressOf(s.Name, r)) }
 		if s.Unbuilt() {
 			say(s.Rollout)
-			a.showBuild(ctx, c, s.Name, s.Program())
+			word := "build"
+			if s.Image != "" {
+				word = "pull"
+			}
+			a.showBuild(ctx, c, word, s.Name, s.Program())
 		}
 		outcome, err = c.FollowRollout(ctx, s, say)
 		return err
@@ -131,12 +135,12 @@ func progressOf(service string, r *api.Rollout) string {
 
 var instanceName = regexp.MustCompile(`[a-z0-9_-]+:[a-z0-9_-]+`)
 
-// showBuild copies the output of a service's build. The rollout tells whether the build worked.
-func (a *app) showBuild(ctx context.Context, c *client.Client, service string, revision uint64) {
-	out := &buildOutput{app: a}
+// showBuild copies the output of a service's build or pull. The rollout tells whether it worked.
+func (a *app) showBuild(ctx context.Context, c *client.Client, word, service string, revision uint64) {
+	out := &buildOutput{app: a, word: word}
 	err := c.FollowBuild(ctx, service, revision, out)
 	if out.flush(); err != nil && ctx.Err() == nil {
-		a.tell("warning", "the output of the build is incomplete: "+err.Error())
+		a.tell("warning", "the output of the "+word+" is incomplete: "+err.Error())
 	}
 }
 

@@ -174,6 +174,9 @@ func setVariable(env map[string]string, name string, value *string) {
 
 // addSecrets marks further variables as secret, and drops the marks of variables that are gone.
 func addSecrets(s *api.Service, names []string) {
+	if len(s.Env) == 0 { // as a declaration has it: a node would take an empty map for a change, and restart
+		s.Env = nil
+	}
 	all := slices.DeleteFunc(slices.Concat(s.SecretEnv, names), func(name string) bool { return valueOf(s.Env, name) == nil })
 	slices.Sort(all)
 	s.SecretEnv = slices.Compact(all)

@@ -129,23 +129,31 @@ func TestPullOutlivesItsServer(t *testing.T) {
 func TestImageOfAFileAndPushedImage(t *testing.T) {
 	t.Parallel()
 	r := rt.Start(t, func(w http.ResponseWriter, r *http.Request) bool { return rt.Refuses(w, r, "me", "SECRET") })
-	cfg := servertest.Config{DataDir: servertest.TempDir(t)}
+	cfg := servertest.Config{DataDir: servertest.TempDir(t), Machine: machine(t, nil)}
 	noError(t, os.WriteFile(filepath.Join(cfg.DataDir, "password"), []byte("SECRET\n"), 0o600))
 	d := &deploys{T: t}
 	start := func(tag string) {
 		if d.nodes != nil {
 			d.nodes[0].Stop()
 		}
-		cfg.TOML = fmt.Sprintf("[registry.%q]\nusername = 'me'\npassword_file = 'password'\n[service.app]\nimage = %q", r.Host, tag)
+		cfg.TOML = fmt.Sprintf("[registry.%q]\nusername = 'me'\npassword_file = 'password'\n[service.app]\nimage = %q\n"+
+			"network = 'host'\nrollout = {trial = 0}\n[instances]\napp = ['a']", r.Host, tag)
 		d.nodes = []*servertest.Node{servertest.Start(t, cfg)}
 		d.c = d.nodes[0].Client
 	}
 	tag := r.Push("shop:1", imageOfVersion(t, "v1"))
 	start(tag)
 	d.hasImage("v1")
+	before := d.nodes[0].Wait(ref("a"), api.StateRunning).Observed.PID
+	d.change(api.ServiceChange{Image: tag})
+	d.hasImage("v1")
 	r.Push("shop:1", imageOfVersion(t, "moved"))
 	start(tag)
-	d.hasImage("v1")
+	revision := d.hasImage("v1").Revision
+	in, err := d.c.WaitInstance(t.Context(), ref("a"), func(i *api.Instance) (bool, error) { return i.Accepts() && i.Observed.ServiceRevision >= revision, nil })
+	if err != nil || in.Observed.PID != before {
+		t.Fatalf("got %+v, %v; want the first program after a deploy of the same image and a reload", in, err)
+	}
 	if err := d.c.DeleteImageRegistry(t.Context(), r.Host, nil); api.CodeOf(err) != api.CodeConflict {
 		t.Errorf("remove the file's registry: got %v, want a conflict", err)
 	}
