@@ -161,7 +161,8 @@ func (t *teller) service(name string) {
 	lifeOf(t, "service "+name, api.Record{Service: name}, was, is, func(*api.Service) string { return "" }, func(d *differences) {
 		d.variables("variable", was.Env, is.Env)
 		d.path("metrics", was.Metrics, is.Metrics)
-		d.fields(was, is, "env", "metrics", "rollout", "built", "program_revision", "source_node")
+		d.value("image", was.Image, is.Image)
+		d.fields(was, is, "env", "metrics", "image", "rollout", "built", "program_revision", "source_node")
 	})
 	for n, e := range t.Timeline(name) {
 		t.say(decision, name+" "+strconv.Itoa(n), api.Record{Kind: "rollout", Service: name, Text: e.String()})
