@@ -294,7 +294,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 		}
 	}
 	for _, k := range names(serviceKeys) {
-		if !strings.Contains(full+deployed+replicated+imaged, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
+		if !strings.Contains(full+deployed+replicated+imaged+withEnvFile, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
 			t.Errorf("the full file lacks service.NAME.%s", k)
 		}
 	}

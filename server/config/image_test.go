@@ -99,3 +99,41 @@ func TestImageProblems(t *testing.T) {
 		}
 	}
 }
+
+const withEnvFile = "[service.a]\nimage = 'a'\nenv_file = 'a.env'\nenv.OWN = 'toml'\n"
+
+func TestEnvFile(t *testing.T) {
+	dir := t.TempDir()
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	refused := func(err error, want string) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "sesame") {
+			t.Errorf("got %v, want %s", err, want)
+		}
+	}
+	write(fileName, withEnvFile)
+	_, err := Load(options(dir))
+	refused(err, "does not exist")
+	_, err = LoadPushed(dir) // a deploy would remove the cluster's values
+	refused(err, "in secret_env")
+	if _, err := ParseFile([]byte(withEnvFile+"secret_env = ['PASSWORD']"), dir); err != nil {
+		t.Error(err)
+	}
+	write("a.env", "PASSWORD='sesame\n")
+	_, err = Load(options(dir))
+	refused(err, "line 1")
+	write("a.env", "\ufeffPASSWORD=sesame\r\nOWN=file\r\n")
+	for _, load := range []func(string) (*Config, error){LoadPushed, func(dir string) (*Config, error) { return Load(options(dir)) }} {
+		c, err := load(dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s := c.Services[0]; s.Env["PASSWORD"] != "sesame" || !reflect.DeepEqual(s.Redacted().Env, map[string]string{"OWN": "toml"}) {
+			t.Errorf("got %v with the secrets %v", s.Env, s.SecretEnv)
+		}
+	}
+}

@@ -98,6 +98,7 @@ var serviceKeys = []key[api.Service]{
 	text("user", "user of the image as which it runs: NAME or UID, and an optional :GROUP", func(s *api.Service) *string { return &s.User }),
 	table("env", "environment; {name} {id} {data_dir} {port} {socket} are replaced",
 		func(s *api.Service) *map[string]string { return &s.Env }),
+	envFileKey,
 	list("secret_env", "names in env whose values only the programs see; the API's answers and Terraform's state leave them out",
 		func(s *api.Service) *[]string { return &s.SecretEnv }),
 	text("bundle", "the files that it runs from, as 'ten push' prints their digest; without the key it keeps what was deployed",

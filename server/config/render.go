@@ -120,8 +120,11 @@ func header(b *bytes.Buffer, path []string) {
 	fmt.Fprintf(b, "[%s]\n", strings.Join(parts, "."))
 }
 
+// Line returns "KEY = VALUE" for a text, a list of texts, a number or a truth value.
+func Line(name string, v any) string { return tomlKey(name) + " = " + literal(v) }
+
 func assign(b *bytes.Buffer, name string, v any) {
-	fmt.Fprintf(b, "%s = %s\n", tomlKey(name), literal(v))
+	b.WriteString(Line(name, v) + "\n")
 }
 
 // literal returns the TOML of a value that a key's get has returned.

@@ -12,7 +12,8 @@ import (
 // Starter is a first tenement.toml, with one service and one instance.
 type Starter struct {
 	Name           string
-	Command        string // "": the service is an example in comments
+	Command        string // without it and Image, the service is an example in comments
+	Image          string
 	Workdir        string
 	Port           int
 	Writable       []string
@@ -37,7 +38,7 @@ func (s *Starter) Text() []byte {
 	}
 	b.WriteByte('\n')
 	for line := range strings.Lines(s.service()) {
-		if s.Command == "" && line != "\n" {
+		if s.Command == "" && s.Image == "" && line != "\n" {
 			b.WriteString("# ")
 		}
 		b.WriteString(line)
@@ -66,7 +67,12 @@ func (s *Starter) service() string {
 	var b bytes.Buffer
 	explain := func(key string, v any, why string) { fmt.Fprintf(&b, "%-25s # %s\n", key+" = "+literal(v), why) }
 	header(&b, []string{"service", name})
-	assign(&b, "command", cmp.Or(s.Command, "./server --port {port}"))
+	if s.Image != "" {
+		assign(&b, "image", s.Image)
+	}
+	if s.Image == "" || s.Command != "" {
+		assign(&b, "command", cmp.Or(s.Command, "./server --port {port}"))
+	}
 	if s.Workdir != "" {
 		assign(&b, "workdir", s.Workdir)
 	}

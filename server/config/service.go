@@ -51,6 +51,7 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 		}
 		s.Command = "x" // so that Validate does not report it again
 	}
+	valuesElsewhere := l.readEnvFile(at, values, s) || l.pushed
 	l.readJobs(at, values, s)
 	l.readInstanceSettings(at, values, s)
 	sound := len(l.problems) == before
@@ -60,7 +61,7 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 	}
 	fields, _ := s.Validate().(api.FieldErrors) //nolint:errorlint // Validate returns no other
 	for _, fe := range fields {
-		if fe.Field != "secret_env" || !l.pushed { // the cluster may have the value
+		if fe.Field != "secret_env" || !valuesElsewhere { // the cluster may have the value
 			sound = l.addField(at, fe, given, values) && sound
 		}
 	}

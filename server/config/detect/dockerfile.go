@@ -49,6 +49,10 @@ func dockerWords(text string) []string {
 	return []string{"sh", "-c", text}
 }
 
+// UseImage tells the owner of a Dockerfile how to run its image.
+const UseImage = "to run the Dockerfile's image, build it with 'docker build -t NAME .' and push it to a registry, " +
+	"then remove this file and run 'ten init --image NAME'; without a registry, NAME is what 'docker save NAME | ten push /dev/stdin' prints"
+
 // dockerfile takes the command of a Dockerfile. It builds no image.
 func dockerfile(p *project) {
 	text := p.read("Dockerfile")
@@ -80,4 +84,5 @@ func dockerfile(p *project) {
 		p.fixPort("Dockerfile", im.port)
 	}
 	p.note("ten runs the Dockerfile's command without its image; install what it needs here")
+	p.note(UseImage)
 }
