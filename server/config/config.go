@@ -74,6 +74,8 @@ type Config struct {
 	// FastLane serves ordinary requests past net/http.
 	FastLane bool `json:"fast_lane"`
 
+	// PrivateAddresses is the range from which private networks get their addresses; "" is the default.
+	PrivateAddresses string `json:"private_addresses,omitempty"`
 	// CloseMetadata keeps instances from the metadata service of the cloud.
 	CloseMetadata bool `json:"close_metadata,omitempty"`
 	// MetricsPublic opens /metrics without a token.
@@ -93,6 +95,8 @@ type Config struct {
 	Cluster Cluster `json:"cluster"`
 	Backup  Backup  `json:"backup,omitzero"`
 	Alerts  []Alert `json:"alerts,omitempty"` // by name
+
+	Registries []Registry `json:"registries,omitempty"` // of images
 
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
@@ -272,8 +276,10 @@ func (l *loader) load() (*Config, error) {
 	l.readTraces()
 	l.checkAccessLog()
 	l.readAlerts()
+	l.readRegistries()
 	l.checkSockets()
 	l.checkFixedPorts()
+	l.checkListen()
 	l.cfg.Warnings = l.warnings()
 	l.cfg.Missing.sort()
 	if err := l.problems.err(); err != nil {
@@ -464,4 +470,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert", "registry"}

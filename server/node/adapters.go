@@ -11,6 +11,7 @@ import (
 	"github.com/tenement-fleet/tenement/consensus"
 	"github.com/tenement-fleet/tenement/consensus/secret"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/runtime/health"
 	"github.com/tenement-fleet/tenement/server/auth"
 	"github.com/tenement-fleet/tenement/server/httpapi"
@@ -22,6 +23,8 @@ type cluster struct {
 	*consensus.Node
 	able machine.Abilities
 	keys *secret.Keyring // seals the secrets of instances
+
+	ports []string // this server's own
 }
 
 // View implements httpapi.Cluster.
@@ -37,6 +40,9 @@ func (c cluster) PutService(ctx context.Context, s *api.Service, ifMatch *uint64
 
 // checkRunnable returns an error if no node can run a service.
 func (c cluster) checkRunnable(s *api.Service) error {
+	if err := c.checkListen(s); err != nil {
+		return err
+	}
 	err := c.able.Check(s)
 	if err != nil && c.runsElsewhere(s) {
 		return nil
@@ -177,6 +183,7 @@ func (n *Node) hindrance(ref api.Ref) string {
 type gate struct {
 	*route.Router
 	uncounted func(api.Ref) bool
+	streams   *stream.Set
 }
 
 // TryClose implements agent.Gate.
