@@ -200,7 +200,10 @@ func serviceTable(services []*api.Service) *table {
 		if s.IdleTimeout > 0 {
 			idle = s.IdleTimeout.String()
 		}
-		rollout, listen := "", ""
+		rollout, listen, image := "", "", s.Image
+		if name, digest, pinned := strings.Cut(image, api.DigestPrefix); pinned {
+			image = name + api.ShortDigest(api.DigestPrefix+digest)
+		}
 		if s.Listen != 0 {
 			listen = fmt.Sprint(s.Listen)
 		}
@@ -208,7 +211,7 @@ func serviceTable(services []*api.Service) *table {
 			rollout = s.Rollout.String()
 		}
 		t.rows = append(t.rows, []string{
-			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), listen, s.Image, commandLine(s), rollout,
+			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), listen, image, commandLine(s), rollout,
 		})
 	}
 	return t

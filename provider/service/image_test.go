@@ -38,15 +38,15 @@ func TestImage(t *testing.T) {
 	unknown := fmt.Sprintf("resource \"terraform_data\" \"image\" { input = %q }\n", image) +
 		service("web", "image = terraform_data.image.output\nuser = \"app\"\nwritable = [\"/data\"]")
 	failing := resource.TestStep{Config: c.HCL("%s", service("web", fmt.Sprintf("image = %q", image+"typo"))), ExpectError: regexp.MustCompile(`shop:1typo`)}
-	steps := []resource.TestStep{step(unknown, api.Service{Image: image, User: "app", Writable: []string{"/data"}}), imported, failing}
+	steps := []resource.TestStep{step(unknown, api.Service{Image: image, User: "app", Writable: []string{"/data"}})}
 	if os.Getenv("TEN_E2E_LONG") == "" {
-		t.Log("SKIPPED: the changes between image and command need TEN_E2E_LONG=1")
+		t.Log("SKIPPED: import, a failed pull and the changes between image and command need TEN_E2E_LONG=1")
 		acctest.Run(t, steps...)
 		return
 	}
 	same := step(with("network = \"private\"\nstartup_timeout = \"60s\""), api.Service{Image: image})
 	same.ConfigPlanChecks.PreApply = []plancheck.PlanCheck{plancheck.ExpectEmptyPlan()}
-	acctest.Run(t, append(steps,
+	acctest.Run(t, append(steps, imported, failing,
 		resource.TestStep{Config: failing.Config, PlanOnly: true, ExpectNonEmptyPlan: true},
 		step(with("args = []"), api.Service{Image: image, Args: []string{}}), imported,
 		step(with(""), api.Service{Image: image}), same,
