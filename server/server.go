@@ -18,6 +18,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/within"
 	"github.com/tenement-fleet/tenement/proxy/front"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/server/certificates"
 	"github.com/tenement-fleet/tenement/server/config"
@@ -133,7 +134,7 @@ func run(ctx context.Context, opts *Options, before *predecessor) error {
 	}
 	s := &server{
 		opts: opts, cfg: cfg, able: machine.Examine(ctx, opts.Drivers, cfg.DataDir, opts.simulated), bound: newBound(cfg, opts.Logger),
-		upgrades: make(chan upgrade, 1), ended: make(chan struct{}),
+		upgrades: make(chan upgrade, 1), ended: make(chan struct{}), streams: newStreams(cfg),
 	}
 	defer s.close()
 	if err := s.start(ctx, before); err != nil {
@@ -154,12 +155,15 @@ type server struct {
 	lock    *os.File // on the data directory
 	doors   []*door
 	bound   *front.Bound // of all doors but the admin socket
+	streams *stream.Set  // the TCP connections that are carried to instances
 	node    *node.Node
 	past    []released     // nodes that were released for a successor that failed
 	before  *predecessor   // nil without a predecessor
 	resign  func()         // ends the reports to the service manager
 	serving sync.WaitGroup // the doors' accept loops, and the reports to the service manager
 	web     atomic.Pointer[certificates.Keeper]
+
+	receiving sync.WaitGroup // see receiveStreams
 
 	reachable bool // reportAlive has reached the port for visitors before
 
@@ -178,6 +182,9 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 	if err := before.takeOver(ctx, s.opts.Version); err != nil {
 		return fmt.Errorf("take over from the running server: %w", err)
 	}
+	if err := s.receiveShelf(); err != nil {
+		return err
+	}
 	if err := s.lockDir(ctx); err != nil {
 		return err
 	}
@@ -190,6 +197,7 @@ func (s *server) start(ctx context.Context, before *predecessor) error {
 	}
 	s.openDoors(before) //nolint:contextcheck // each handshake has its own
 	s.serve()
+	s.receiveStreams()
 	if err := before.confirm(); err != nil {
 		s.opts.Logger.Warn("the predecessor does not hear that this server serves", "error", err)
 	}
@@ -213,6 +221,7 @@ func (s *server) nodeConfig(uncounted func(api.Ref) bool) node.Config {
 	return node.Config{
 		Config: s.cfg, Version: s.opts.Version, Logger: s.opts.Logger, Now: s.opts.Now, Drivers: s.opts.Drivers, Machine: s.able,
 		Guard: s.opts.Guard, Fatal: s.opts.Fatal, Upgrade: s.upgrade, HTTPPort: port, Uncounted: uncounted, Bound: s.bound, Start: start,
+		Streams: s.streams,
 	}
 }
 
@@ -327,7 +336,10 @@ func (s *server) end(ctx context.Context, how endReason) error {
 	for _, d := range s.doors {
 		_ = d.Close() // new clients are refused at once
 	}
-	if err := within.Limit(ctx, limit, func(ctx context.Context) error { return s.drain(ctx, func(*door) bool { return true }) }); err != nil {
+	s.node.ClosePorts()
+	if err := within.Limit(ctx, limit, func(ctx context.Context) error {
+		return errors.Join(s.drain(ctx, func(*door) bool { return true }), s.streams.Drain(ctx))
+	}); err != nil {
 		s.opts.Logger.Info("connections are cut off", "error", err)
 	}
 	var errs []error
@@ -353,6 +365,7 @@ func (s *server) close() {
 		}
 		_ = d.Close() // its http server may have done so
 	}
+	s.closeStreams()
 	s.serving.Wait()
 	s.unlock()
 }

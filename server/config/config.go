@@ -96,6 +96,8 @@ type Config struct {
 	Backup  Backup  `json:"backup,omitzero"`
 	Alerts  []Alert `json:"alerts,omitempty"` // by name
 
+	Registries []Registry `json:"registries,omitempty"` // of images
+
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
 	Instances []api.Ref      `json:"instances,omitempty"`
@@ -274,8 +276,10 @@ func (l *loader) load() (*Config, error) {
 	l.readTraces()
 	l.checkAccessLog()
 	l.readAlerts()
+	l.readRegistries()
 	l.checkSockets()
 	l.checkFixedPorts()
+	l.checkListen()
 	l.cfg.Warnings = l.warnings()
 	l.cfg.Missing.sort()
 	if err := l.problems.err(); err != nil {
@@ -466,4 +470,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert", "registry"}
