@@ -15,6 +15,9 @@ const DefaultImageStartupTimeout = Duration(time.Minute)
 // HealthNone as HealthCommand turns off the health check of an image.
 const HealthNone = "none"
 
+// LacksImages is the key in Node.Lacks of a node that can't run images.
+const LacksImages = "image"
+
 // HasBundle reports whether the service's programs run from files that the cluster stores: a pushed
 // directory or an image.
 func (s *Service) HasBundle() bool { return s.Bundle != "" || s.Image != "" }

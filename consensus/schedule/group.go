@@ -346,6 +346,9 @@ func classKey(g *group) string {
 		b.WriteByte('|')
 		b.WriteString(string(level))
 	}
+	if g.service.Image != "" {
+		b.WriteString("+image")
+	}
 	if g.service.Network == api.NetworkPrivate {
 		b.WriteString("+network")
 	}

@@ -84,3 +84,15 @@ func TestPrivateNetwork(t *testing.T) {
 		t.Errorf("placed %s, want %s", got, want)
 	}
 }
+
+func TestNodeWithoutImages(t *testing.T) {
+	w := newWorld()
+	w.node("n1", func(n *api.Node) { n.Lacks = map[string]string{api.LacksImages: "not root"} })
+	w.node("n2")
+	w.service("db", func(s *api.Service) { s.Image = "db:1" })
+	w.add("db:a")
+	w.add("db:b")
+	if got, want := where(w.plan(start)), "db:a=n2 db:b=n2"; got != want {
+		t.Errorf("placed %s, want %s", got, want)
+	}
+}

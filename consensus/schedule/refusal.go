@@ -27,6 +27,7 @@ const (
 	cordoned
 	pinnedElsewhere
 	isolation
+	noImages
 	noNetwork
 	noLimit
 	constraint
@@ -49,6 +50,7 @@ var texts = [...]string{
 	cordoned:        "cordoned",
 	pinnedElsewhere: "pinned to another",
 	isolation:       "isolation ",
+	noImages:        "no images",
 	noNetwork:       "no private networks",
 	noLimit:         "can't enforce ",
 	unfit:           "can't execute it",
@@ -126,6 +128,9 @@ func unsuited(n *api.Node, s *api.Service, holds []func(*api.Node) bool) reason 
 		return reason{kind: isolation}
 	}
 	if len(n.Lacks) > 0 {
+		if _, lacks := n.Lacks[api.LacksImages]; lacks && s.Image != "" {
+			return reason{kind: noImages}
+		}
 		if _, lacks := n.Lacks[api.LacksNetwork]; lacks && s.Network == api.NetworkPrivate {
 			return reason{kind: noNetwork}
 		}

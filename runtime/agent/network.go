@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -26,6 +27,9 @@ const defaultPrivatePort = 8080
 func wantedPorts(r *run) []int {
 	if r.app.image == nil {
 		return nil
+	}
+	if port, err := strconv.ParseUint(r.app.image.Variables()["PORT"], 10, 16); err == nil && port != 0 {
+		return []int{int(port)}
 	}
 	return r.app.image.Ports
 }

@@ -34,6 +34,9 @@ var pretence = sync.OnceValues(func() ([]bpf.RawInstruction, error) {
 	return bpf.Assemble(rules)
 })
 
+// ProbeImages returns why this machine can't run images that lie below a directory as that user; nil if it can.
+func ProbeImages(dir string, uid int) error { return rootfs.ProbeImages(dir, uid) }
+
 // prepareImage is prepare for the program of a container image.
 func (d *Driver) prepareImage(spec driver.Spec, cfg *launch.Config) error {
 	img, err := rootfs.AssembleImage(spec, rootfs.ImageOptions{At: "/"})

@@ -3,6 +3,8 @@
 package namespace
 
 import (
+	"context"
+
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 )
@@ -15,3 +17,8 @@ func New() (*Driver, error) { return &Driver{driver.Unsupported(api.IsolationNam
 
 // Close does nothing.
 func (*Driver) Close() error { return nil }
+
+// ProbeImages reports that this system can't run images.
+func ProbeImages(string, int) error {
+	return driver.Unsupported(api.IsolationNamespace).Probe(context.Background())
+}

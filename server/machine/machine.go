@@ -82,6 +82,9 @@ func Examine(ctx context.Context, drivers map[api.Isolation]driver.Driver, dataD
 	groups := limits.Open(limits.Config{Name: api.CgroupOf(dataDir), DataDir: existingDir(dataDir)})
 	maps.Copy(a.Lacks, groups.Lacks())
 	a.Limits, a.Networks = groups, true
+	if err := probeImages(dataDir); err != nil {
+		a.Lacks[api.LacksImages] = err.Error()
+	}
 	if err := network.Permitted(); err != nil {
 		a.Lacks[api.LacksNetwork] = err.Error()
 	}
@@ -121,7 +124,9 @@ func (a Abilities) Check(s *api.Service) error {
 			Field: "isolation", Got: level, Want: "a level that works here: " + words(a.Levels) + " (" + a.Lacks[level] + ")",
 		})
 	}
-	if why := a.Lacks[api.LacksNetwork]; why != "" && s.Network == api.NetworkPrivate {
+	if why := a.Lacks[api.LacksImages]; why != "" && s.Image != "" {
+		errs = append(errs, api.FieldError{Field: "image", Got: s.Image, Want: "a command on this machine: " + why})
+	} else if why := a.Lacks[api.LacksNetwork]; why != "" && s.Network == api.NetworkPrivate {
 		errs = append(errs, api.FieldError{Field: "network", Got: string(s.Network), Want: `network = "host" on this machine (for a private network ` + why + ")"})
 	}
 	for _, field := range s.HardLimits() {
@@ -158,7 +163,19 @@ func words(levels []api.Isolation) string {
 
 // Capabilities lists what this machine can enforce, and how to get the rest.
 func Capabilities(ctx context.Context, dataDir string) []api.Capability {
-	return append(isolationLevels(ctx), storageQuotas(dataDir), cloudMetadata())
+	return append(isolationLevels(ctx), images(dataDir), storageQuotas(dataDir), cloudMetadata())
+}
+
+func probeImages(dataDir string) error {
+	return namespace.ProbeImages(existingDir(dataDir), int(tenants().First))
+}
+
+func images(dataDir string) api.Capability {
+	c := api.Capability{Name: "container images", OK: true, Detail: "work"}
+	if err := probeImages(dataDir); err != nil {
+		c.OK, c.Detail, c.Fix = false, err.Error(), "serve as root on Linux 5.19 or later, with the data directory on ext4, xfs or btrfs"
+	}
+	return c
 }
 
 func storageQuotas(dataDir string) api.Capability {

@@ -62,7 +62,25 @@ func AssembleImage(spec driver.Spec, o ImageOptions) (img Image, err error) {
 	return img, err
 }
 
-var errNoUsers = fmt.Errorf("run image: its files go to a user of the instance's own, so ten has to run as root: %w", driver.ErrUnsupported)
+// ProbeImages returns why a user of an instance can't be given an image that lies in a directory; nil if it can.
+func ProbeImages(dir string, uid int) error {
+	if os.Geteuid() != 0 {
+		return errNoUsers
+	}
+	a := &assembly{spec: driver.Spec{Root: dir, UID: uid, GID: uid, Image: &driver.Image{}}}
+	defer a.close()
+	if err := a.open(); err != nil {
+		return err
+	}
+	return onOwnThread(func() error {
+		if err := a.prepareBench(); err != nil {
+			return err
+		}
+		return a.mountOverlay()
+	})
+}
+
+var errNoUsers = fmt.Errorf("images need a ten that runs as root, to give each instance a user of its own (%w)", driver.ErrUnsupported)
 
 // onOwnThread calls f on a thread that ends afterwards. That is never the main thread, which can't end.
 func onOwnThread(f func() error) error {
