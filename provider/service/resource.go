@@ -73,7 +73,7 @@ var kind = sync.OnceValue(func() *managed.Kind[Model, api.Service, *Model] {
 			"command": {"args", "image"}, "isolation_fallbacks": {"isolation"}, "backoff_max": {"backoff_base"},
 			"user": {"image"}, "writable_root": {"image"}, "writable": {"image"},
 		},
-		InUse:   inUse, Secrets: secrets, Check: check, Plan: plan, Wait: rolledOut, Track: trackSecrets,
+		InUse: inUse, Secrets: secrets, Check: check, Plan: plan, Wait: rolledOut, Track: trackSecrets,
 		Unready: func(_ context.Context, _ *client.Client, s *api.Service, _ string) (string, error) {
 			return progress(s), nil
 		},

@@ -50,7 +50,7 @@ func (s *service) readPort(entry any, mapped bool) (p port, ok bool) {
 	return p, false
 }
 
-// ports chooses the one port that ten reaches. It opens none on the servers.
+// ports chooses the one port that outsiders may reach. It opens none on the servers.
 func (s *service) ports() {
 	var all []port
 	for _, key := range []string{"ports", "expose"} {
@@ -71,18 +71,15 @@ func (s *service) ports() {
 		return
 	}
 	rank := func(p port) int {
-		raw, named := slices.Contains(notHTTP, p.target), slices.Contains(called, p.target)
-		return slices.Index([]bool{
-			raw && (named || s.needed() && p.target%100 != 22), // a queue before its console, but no SSH
-			named && p.mapped, !raw && p.target != 443 && p.mapped, named, !raw && p.target != 443, true,
-		}, true)
+		http := p.target != 443 && !slices.Contains(notHTTP, p.target)
+		return slices.Index([]bool{p.mapped && http, p.mapped, slices.Contains(called, p.target), true}, true)
 	}
 	chosen := slices.MinFunc(all, func(a, b port) int { return rank(a) - rank(b) })
 	s.port, s.public = chosen.target, chosen.mapped && !chosen.local
 	s.set("port", s.port)
 	for _, p := range all {
-		if p.target != s.port {
-			s.note("port %d is not carried over: ten reaches one port of a service, here %d", p.target, s.port)
+		if p.mapped && p.target != s.port {
+			s.note("port %d is not published: the other services reach it by name, and outsiders reach only port %d", p.target, s.port)
 		}
 	}
 	if chosen.mapped && slices.Contains(notHTTP, s.port) {
