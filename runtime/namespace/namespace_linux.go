@@ -75,6 +75,9 @@ func (d *Driver) Refresh(ctx context.Context, h driver.Handle, report func(error
 // Start implements driver.Driver.
 func (d *Driver) Start(ctx context.Context, spec driver.Spec) (driver.Process, error) {
 	p, err := d.Runner.Start(ctx, spec)
+	if err != nil && spec.Image != nil { // the advice for a machine without namespaces is none for an image
+		return nil, err
+	}
 	if err != nil {
 		return nil, d.explain(unseen(err, spec))
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -183,4 +184,29 @@ func (s suite) imageErrors(t *testing.T) {
 			t.Errorf("%s: %v, want %q", path, err, want)
 		}
 	}
+}
+
+// imagesAtOnce has starts fork while others put their root together.
+func (s suite) imagesAtOnce(t *testing.T) {
+	d, spec := s.imageSpec(t)
+	if d.Name() != api.IsolationNamespace {
+		t.Skip("skipped: starts at this level are too slow to meet each other")
+	}
+	var starts sync.WaitGroup
+	for range 8 {
+		starts.Go(func() {
+			for range 8 {
+				own := spec
+				own.Start, own.Path = newStart(), "true"
+				p, err := d.Start(t.Context(), own)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				<-p.Done()
+				p.Release()
+			}
+		})
+	}
+	starts.Wait()
 }

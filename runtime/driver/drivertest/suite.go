@@ -68,6 +68,7 @@ func Run(t *testing.T, cfg Config) {
 		{"image layer", s.imageLayer, true},
 		{"image beside", s.imageBeside, true},
 		{"image links", s.imageLinks, true},
+		{"images at once", s.imagesAtOnce, true},
 		{"image errors", s.imageErrors, true},
 	} {
 		t.Run(strings.ReplaceAll(c.name, " ", "-"), func(t *testing.T) {

@@ -103,10 +103,12 @@ func MakeDir(path string, mode uint32) Step {
 // MakeFile makes a file with a text.
 func MakeFile(path, text string) Step {
 	s := Step{what: "make file " + path}
-	s.call(unix.SYS_OPENAT, fdcwd, s.text(path), unix.O_WRONLY|unix.O_CREAT|unix.O_CLOEXEC, 0o644).keep = true
-	if text != "" {
-		s.call(unix.SYS_WRITE, 0, s.text(text), uintptr(len(text))).saved = true
+	if text == "" { // under [Do], another start could inherit a descriptor, which keeps the mount from becoming read-only
+		s.call(unix.SYS_MKNODAT, fdcwd, s.text(path), unix.S_IFREG|0o644)
+		return s
 	}
+	s.call(unix.SYS_OPENAT, fdcwd, s.text(path), unix.O_WRONLY|unix.O_CREAT|unix.O_CLOEXEC, 0o644).keep = true
+	s.call(unix.SYS_WRITE, 0, s.text(text), uintptr(len(text))).saved = true
 	s.call(unix.SYS_CLOSE, 0).saved = true
 	return s
 }

@@ -22,11 +22,15 @@ import (
 
 const cgroupDir = "/sys/fs/cgroup"
 
-// scratchDirs are where a program may write in a read-only image, if the image has them. They hold
-// nothing that a program misses at its next start. A relative one is below its home, and is made.
-var scratchDirs = []string{
-	"/tmp", "/var/tmp", "/run", "/var/run", "/var/lock", "/var/cache", "/var/log", "/var/lib/nginx", "/var/lib/php/sessions", ".cache", ".npm",
-}
+// A program may write in these directories of a read-only image. They hold nothing that it misses at its
+// next start. Those below its home are made; the others count if the image has them.
+var (
+	scratchDirs = []string{
+		"/tmp", "/var/tmp", "/run", "/var/run", "/var/lock", "/var/cache", "/var/log", "/var/lib/nginx", "/var/lib/php/sessions", "/usr/local/tomcat/work",
+	}
+	scratchAtHome = []string{".cache", ".npm"}
+	scratchAtWork = []string{"log", "logs", "tmp", "temp", ".next/cache"}
+)
 
 // takeFromNode adds the devices, the mounts and the instance's directories.
 func (a *assembly) takeFromNode(spec driver.Spec) error {
@@ -160,15 +164,21 @@ func (a *assembly) makePlaces() error {
 	if a.spec.Image.Layer != "" && a.spec.Image.Beside == nil {
 		return nil
 	}
-	for _, dir := range scratchDirs {
-		if !path.IsAbs(dir) {
-			dir = path.Join(a.spec.Image.User.Home, dir)
-			_ = makePlace(dir, false) // a home may be /dev/null
-		}
+	dirs := slices.Clone(scratchDirs)
+	for _, name := range scratchAtHome {
+		dirs = append(dirs, path.Join(a.spec.Image.User.Home, name))
+		_ = makePlace(dirs[len(dirs)-1], false) // a home may be /dev/null
+	}
+	for _, name := range scratchAtWork {
+		dirs = append(dirs, path.Join(a.spec.Dir, name))
+	}
+	done := []string{"/"}
+	for _, dir := range dirs {
 		real, err := filepath.EvalSymlinks(dir)
-		if err != nil || real == "/" || real != dir && slices.Contains(scratchDirs, real) {
+		if err != nil || slices.Contains(done, real) {
 			continue
 		}
+		done = append(done, real)
 		if err := unix.Mount(real, real, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			return fmt.Errorf("make %s writable: %w", dir, err)
 		}
@@ -198,7 +208,7 @@ func makeThrough(name string, file bool, links *int) error {
 		target, err := os.Readlink(name)
 		switch {
 		case err != nil && file:
-			return plain(os.WriteFile(name, nil, 0o600))
+			return launch.Do(launch.MakeFile(name, ""))
 		case err != nil:
 			return plain(os.Mkdir(name, 0o755)) //nolint:gosec // in the image
 		case !path.IsAbs(target):
