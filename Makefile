@@ -22,7 +22,7 @@ PACKAGES ?= $(shell echo $$(( $$(getconf _NPROCESSORS_ONLN) + 2 )))
 TARGETS  ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
 
-.PHONY: help run build browser dashboard test-dashboard release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
+.PHONY: help run build browser dashboard test-dashboard release release-check examples test nightly race stall test-vm test-vm-ci test-install test-deb test-apps test-images testacc testacc-faults chaos chaos-short soak sim sim-short docs lint fmt fuzz bench e2e cross clean
 
 help: ## show this list
 	@sed -n 's/^\([a-z0-9-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 12
@@ -66,7 +66,7 @@ test: ## the tests, shuffled, the end-to-end tests included
 	TENEMENT_FAST_LANE=false $(GO) test -vet=off -shuffle=on -p $(PACKAGES) ./proxy ./proxy/front ./consensus/transport
 
 nightly: ## what takes too long for every change: about three hours (root)
-	@set -e; for part in race stall e2e test-vm-ci test-install test-deb test-apps testacc-faults chaos soak sim fuzz release-check; do \
+	@set -e; for part in race stall e2e test-vm-ci test-install test-deb test-apps test-images testacc-faults chaos soak sim fuzz release-check; do \
 	  begin=$$(date +%s); $(MAKE) $$part; echo "== $$(( $$(date +%s) - begin )) s  make $$part"; done
 
 race: ## the tests, and the servers that they start, under the race detector (needs a C compiler)
@@ -93,6 +93,10 @@ test-deb: ## apt installs, upgrades and removes the .deb in a virtual machine
 test-apps: ## ten apps from their quick-starts, by ten init and ten serve; installs their runtimes (Debian, root)
 	e2e/apps/install.sh all
 	TEN_APPS=all $(GO) test -count=1 -v -timeout 30m ./e2e/apps
+
+test-images: ## twenty container images, built here and run by ten (Debian, root, micromamba); IMAGES='-run Images/redis'
+	e2e/apps/install.sh
+	TEN_IMAGES=all $(GO) test -count=1 -v -parallel 1 -timeout 60m ./e2e/images $(IMAGES)
 
 e2e: build examples ## the black-box tests against the real binary, the long ones too
 	TEN_E2E_LONG=1 $(GO) test -count=1 -v -timeout 30m ./e2e/... ./server/install

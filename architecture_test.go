@@ -94,7 +94,7 @@ var allowed = map[string][]string{
 	"proxy":                  {"proxy", "api"},
 	"examples":               {},
 	"dashboard":              {},
-	"e2e":                    {"e2e/manual", "api"},
+	"e2e":                    {"e2e/manual", "e2e/images", "api"},
 	"bench":                  {"server", "consensus", "runtime", "proxy", "api"},
 }
 

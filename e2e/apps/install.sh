@@ -2,7 +2,7 @@
 # Installs the Debian packages that the tests need, such as the apps' runtimes: those of make test, or with
 # "all" those of make test-apps. It needs root only if one is missing.
 set -eu
-packages="python3-flask php-cli prometheus prometheus-alertmanager"
+packages="python3-flask php-cli prometheus prometheus-alertmanager iproute2 nftables"
 command -v npm >/dev/null || packages="$packages npm"
 if [ "${1:-}" = all ]; then
   packages="$packages python3-django python3-fastapi python3-uvicorn ruby-sinatra ruby-webrick"
