@@ -58,7 +58,7 @@ var trials = map[string]trial{
 	"java":    notes("", "java as spring"),
 	"writer":  notes("writable_root = true", "writer as root"),
 	"supervisord": { // nginx may listen before php-fpm does
-		answers:  func(u *user) { until(u.t, func() error { return u.request("/", nil, "php by fpm-fcgi") }) },
+		answers:  func(u *user) { until(u.t, func() error { return u.request("/", "", "php by fpm-fcgi") }) },
 		farewell: "stopped: nginx",
 	},
 	"memcached": {tcp: true, answers: talk("set a 0 0 5\r\nhello\r\n", "STORED", "get a\r\n", "hello")},
@@ -104,7 +104,7 @@ var trials = map[string]trial{
 			u.post("/user/sign_up", "user_name=alice&email=alice@example.com&password=open-sesame&retype=open-sesame", "")
 			alice := *u
 			alice.host = "alice:open-sesame@" + u.host
-			alice.post("/api/v1/user/repos", "Name=remember&AutoInit=true&Readme=Default", "alice/remember")
+			alice.post("/api/v1/user/repos", `{"name": "remember", "auto_init": true}`, "alice/remember")
 		},
 		kept: page("/alice/remember/raw/README.md", "# remember"),
 	},
@@ -117,7 +117,7 @@ var trials = map[string]trial{
 
 // scraped asks Prometheus whether it had reached itself at the time u.saved.
 func (u *user) scraped() error {
-	return u.request("/api/v1/query?query=up&time="+u.saved.UTC().Format(time.RFC3339Nano), nil, `"1"]`)
+	return u.request("/api/v1/query?query=up&time="+u.saved.UTC().Format(time.RFC3339Nano), "", `"1"]`)
 }
 
 func TestEveryImageHasATrial(t *testing.T) {

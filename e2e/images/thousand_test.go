@@ -82,7 +82,7 @@ func TestThousandInstances(t *testing.T) {
 				if _, err := s.api.Spawn(t.Context(), api.Ref{Service: "site", ID: id}); err != nil {
 					return err
 				}
-				return s.user("site", id).request("/", nil, "BusyBox answers")
+				return s.user("site", id).request("/", "", "BusyBox answers")
 			})
 		}
 		must(t, group.Wait())

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -29,8 +28,8 @@ func (s *server) user(service, id string) *user {
 	return &user{t: s.t, host: id + "." + service + ".localhost", ip: s.ip, port: "8080"}
 }
 
-// request gets a page, or posts a form to it. The answer must be a success and contain want.
-func (u *user) request(path string, form url.Values, want string) error {
+// request gets a page, or posts a form or JSON to it. The answer must be a success and contain want.
+func (u *user) request(path string, form, want string) error {
 	browser := http.Client{Timeout: patience, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -38,8 +37,12 @@ func (u *user) request(path string, form url.Values, want string) error {
 		},
 	}}
 	ask := browser.Get
-	if form != nil {
-		ask = func(to string) (*http.Response, error) { return browser.PostForm(to, form) }
+	if form != "" {
+		kind := "application/x-www-form-urlencoded"
+		if strings.HasPrefix(form, "{") {
+			kind = "application/json"
+		}
+		ask = func(to string) (*http.Response, error) { return browser.Post(to, kind, strings.NewReader(form)) }
 	}
 	resp, err := ask("http://" + u.host + path)
 	if err != nil {
@@ -53,13 +56,11 @@ func (u *user) request(path string, form url.Values, want string) error {
 	return err
 }
 
-func (u *user) get(path, want string) { u.t.Helper(); must(u.t, u.request(path, nil, want)) }
+func (u *user) get(path, want string) { u.t.Helper(); must(u.t, u.request(path, "", want)) }
 
 func (u *user) post(path, form, want string) {
 	u.t.Helper()
-	values, err := url.ParseQuery(form)
-	must(u.t, err)
-	must(u.t, u.request(path, values, want))
+	must(u.t, u.request(path, form, want))
 }
 
 // talk sends every other text over one connection, and reads until it has the text after it.
