@@ -89,6 +89,7 @@ var allowed = map[string][]string{
 	"runtime/limits":         {"api"},
 	"runtime/runner":         {"api"},
 	"runtime/metadata":       {},
+	"runtime/network":            {"runtime/metadata", "runtime/health", "api"},
 	"runtime/storage":        {"runtime/storage", "runtime/archive", "runtime/tree", "runtime/driver", "api"},
 	"runtime/agent":          {"runtime", "api"},
 	"runtime/health":         {"runtime/health", "api"},
@@ -105,7 +106,7 @@ const everybodys = "internal"
 
 // onlyTests lists the packages that nothing but tests may import: the provider's
 // acceptance tests need a cluster, which the provider itself must know nothing of.
-var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest"}
+var onlyTests = []string{"provider/acctest", "provider/internal/modeltest", "internal/nettest", "internal/acmetest", "internal/smtptest", "internal/registrytest"}
 
 // standardOnly lists the packages that may import nothing but the standard library.
 var standardOnly = []string{"api"}
