@@ -132,7 +132,7 @@ func TestImages(t *testing.T) {
 	var rows []string
 	t.Cleanup(func() {
 		slices.Sort(rows)
-		t.Logf("\n%-12s %8s %12s %8s %8s %10s\n%s", "image", "pull", "first start", "stop", "wake", "memory", strings.Join(rows, "\n"))
+		t.Logf("\n%-12s %8s %12s %8s %8s %10s\n%s", "image", "pull", "first start", "to sleep", "wake", "memory", strings.Join(rows, "\n"))
 	})
 	for _, name := range Names() {
 		t.Run(name, func(t *testing.T) {
@@ -171,7 +171,9 @@ func (c trial) run(t *testing.T, name string) (row string) {
 	before := s.await(ref, api.StateRunning).Observed
 	size := memory(before.PID)
 
-	stop := s.sleep(ref)
+	// The instances get an idle_timeout only for this step, so that they sleep at no other.
+	s.reload(strings.ReplaceAll(toml, "\nimage =", "\nidle_timeout = \"100ms\"\nimage ="))
+	stop := timed(func() { s.await(ref, api.StateAsleep) })
 	if stop >= api.DefaultStopTimeout.Std() {
 		t.Errorf("it ended after %s, so by SIGKILL", stop)
 	}
@@ -182,8 +184,9 @@ func (c trial) run(t *testing.T, name string) (row string) {
 		return nil
 	})
 	if c.database != "" {
-		s.sleep(one(c.database))
+		s.await(one(c.database), api.StateAsleep)
 	}
+	s.reload(toml)
 
 	wake := timed(func() { c.answers(u) })
 	if c.kept != nil {

@@ -142,17 +142,13 @@ func (s *server) await(ref api.Ref, state api.State) *api.Instance {
 	return i
 }
 
-// sleep puts an instance to sleep, and returns how long its program needed to end.
-func (s *server) sleep(ref api.Ref) time.Duration {
+// reload gives the server another tenement.toml.
+func (s *server) reload(toml string) {
 	s.t.Helper()
-	took := timed(func() {
-		_, err := s.api.Stop(s.t.Context(), ref, false)
-		must(s.t, err)
-		s.await(ref, api.StateAsleep)
-	})
-	_, err := s.api.SetWeight(s.t.Context(), ref, 100) // a stop takes it away
-	must(s.t, err)
-	return took
+	must(s.t, os.WriteFile(filepath.Join(s.dataDir, "..", "tenement.toml"), []byte(toml), 0o600))
+	if out, err := exec.Command(os.Getenv(tenVariable), "reload", "--data-dir", s.dataDir).CombinedOutput(); err != nil {
+		s.t.Fatalf("ten reload: %v\n%s", err, out)
+	}
 }
 
 func timed(do func()) time.Duration {

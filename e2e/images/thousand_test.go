@@ -103,7 +103,9 @@ func TestThousandInstances(t *testing.T) {
 	wakes := map[string][]time.Duration{}
 	for range turns {
 		for _, name := range []string{"site", "host"} {
-			s.sleep(one(name))
+			_, err := s.api.Stop(t.Context(), one(name), false)
+			must(t, err)
+			s.await(one(name), api.StateAsleep)
 			wakes[name] = append(wakes[name], timed(func() { s.user(name, "one").get("/", "BusyBox answers") }))
 		}
 	}
