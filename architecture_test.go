@@ -35,7 +35,7 @@ var allowed = map[string][]string{
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
 		"server/debug", "server/history", "server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates", "server/usage",
-		"server/scrape", "server/alerts",
+		"server/scrape", "server/alerts", "server/names",
 		"consensus", "runtime", "proxy", "api",
 	},
 	"server/peers":           {"server/peering", "server/config", "consensus", "proxy", "api"},
@@ -45,6 +45,7 @@ var allowed = map[string][]string{
 	"server/backups":         {"server/bundles", "server/peering", "consensus", "runtime", "api"},
 	"server/certificates":    {"server/peering", "consensus", "api"},
 	"server/usage":           {"proxy/route", "api"},
+	"server/names":           {"proxy/route", "api"},
 	"server/debug":           {},
 	"server/history":         {"consensus/state", "api"},
 	"server/alerts":          {"consensus", "runtime/metadata", "api"},

@@ -37,6 +37,7 @@ func (c Callers) Match(caller, called Ref) bool {
 
 func (s *Service) validateCalls(c *fieldChecks) {
 	check(c, s.Listen >= 0 && s.Listen <= 65535, "listen", s.Listen, "1 to 65535, or 0 for none")
+	s.DeclaredWith.validate(c)
 	if len(s.Allow) > maxAllow {
 		check(c, false, "allow", len(s.Allow), fmt.Sprintf("at most %d entries", maxAllow))
 		return

@@ -99,6 +99,8 @@ type Service struct {
 	Listen int `json:"listen,omitempty"`
 	// Allow says which instances may call its instances by their internal names; empty takes the default.
 	Allow []Callers `json:"allow,omitempty"`
+	// DeclaredWith is set by 'ten deploy'. It counts only while Allow is empty.
+	DeclaredWith *DeclaredWith `json:"declared_with,omitempty"`
 	// HealthCommand is a shell line whose exit code 0 means healthy, or [HealthNone].
 	HealthCommand string `json:"health_command,omitempty"`
 	// Health is the HTTP path whose 200 means healthy; empty checks that it accepts connections.
@@ -353,7 +355,11 @@ func (s *Service) Equal(o *Service) bool {
 	if !s.RolloutRules.Equal(o.RolloutRules) || !maps.Equal(s.Jobs, o.Jobs) || !slices.Equal(s.Allow, o.Allow) {
 		return false
 	}
+	if !s.DeclaredWith.equal(o.DeclaredWith) {
+		return false
+	}
 	a, b := *s, *o
+	a.DeclaredWith, b.DeclaredWith = nil, nil
 	a.Built, b.Built, a.ProgramRevision, b.ProgramRevision = "", "", 0, 0
 	a.RolloutRules, b.RolloutRules, a.Jobs, b.Jobs, a.Allow, b.Allow = nil, nil, nil, nil, nil, nil
 	a.Revision, b.Revision = 0, 0
@@ -374,6 +380,7 @@ func (s *Service) Clone() *Service {
 	c.Env = maps.Clone(s.Env)
 	c.Writable, c.Allow = slices.Clone(s.Writable), slices.Clone(s.Allow)
 	c.SecretEnv = slices.Clone(s.SecretEnv)
+	c.DeclaredWith = s.DeclaredWith.clone()
 	c.IsolationFallbacks, c.Mounts = slices.Clone(s.IsolationFallbacks), slices.Clone(s.Mounts)
 	c.StoragePersist, c.Rollout = copied(s.StoragePersist), copied(s.Rollout)
 	c.Placement, c.RolloutRules, c.Jobs = s.Placement.Clone(), s.RolloutRules.Clone(), maps.Clone(s.Jobs)

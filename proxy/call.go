@@ -43,6 +43,9 @@ type call struct {
 
 	target *route.Target // the one instance that the host names; nil for weighted traffic
 
+	among  *route.Among // see [route.Match]
+	caller *api.Ref
+
 	chosen  *route.Target // last
 	claimed *route.Target // of the present attempt
 	backend *route.Backend
@@ -74,7 +77,7 @@ type call struct {
 func (p *Proxy) forward(w http.ResponseWriter, r *http.Request, m route.Match, peer bool) {
 	c := call{
 		p: p, w: w, r: r, route: m.Route, service: m.Service, target: m.Target, peer: peer,
-		metrics: p.passedOn, id: requestID(r.Header), began: p.now(),
+		metrics: p.passedOn, id: requestID(r.Header), began: p.now(), among: m.Among, caller: m.Caller,
 	}
 	switch {
 	case m.Route != nil:

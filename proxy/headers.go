@@ -108,6 +108,9 @@ func (c *call) eachTrace(yield func(key, value string)) {
 	if c.passOn && localhost.Request(c.r) {
 		yield(headerLocal, "1")
 	}
+	if name := c.callerName(); name != "" {
+		yield(HeaderCaller, name)
+	}
 	if c.passOn && c.traced() {
 		yield(headerTraced, "1")
 	}

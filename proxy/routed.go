@@ -83,6 +83,9 @@ func resumed(router *route.Router) func(context.Context, api.Ref) error {
 
 // pick returns the instance to try next for a request that names none.
 func (c *call) pick() *route.Target {
+	if c.among != nil {
+		return c.among.Pick(c.avoid)
+	}
 	if c.route == nil {
 		return c.service.Pick(c.avoid)
 	}

@@ -65,6 +65,7 @@ func (d *deployment) declared(name string) (targets []*deployTarget, _ error) {
 		if name != "" && s.Name != name {
 			continue
 		}
+		s.DeclaredWith = declaredWith(file, s.Name)
 		t := &deployTarget{name: s.Name, change: api.ServiceChange{Service: s}}
 		for _, ref := range file.Instances {
 			if ref.Service == s.Name {

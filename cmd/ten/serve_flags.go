@@ -30,6 +30,7 @@ func (a *app) serveFlags(cmd *cobra.Command) func() config.Options {
 	f.StringSliceVar(&s.CertFiles, "cert-file", nil, "with --tls: `files` with certificates of your own, in PEM")
 	f.StringSliceVar(&s.KeyFiles, "key-file", nil, "`files` with their keys, in the same order")
 
+	f.Int("dns-port", 0, "`port` that answers the names under .internal for other machines; 0 for none (TENEMENT_DNS_PORT)")
 	f.StringSliceVar(&s.Join, "join", nil, "`addresses` of servers of the cluster to join, host or host:peer-port (TENEMENT_JOIN)")
 	f.StringVar(&s.SecretFile, "secret-file", "", "`file` with the cluster's secret, which 'ten secret' prints (TENEMENT_SECRET_FILE)")
 	f.StringVar(&s.TokenFile, "token-file", "", "`file` with a join token, which 'ten join-token' makes (TENEMENT_TOKEN_FILE)")
@@ -48,6 +49,7 @@ func (a *app) serveFlags(cmd *cobra.Command) func() config.Options {
 		s.DataDir = a.dataDir
 		s.Port, s.TLSPort, s.BootstrapExpect = givenInt(cmd, "port"), givenInt(cmd, "tls-port"), givenInt(cmd, "bootstrap-expect")
 		s.PeerPort, s.GossipPort = givenInt(cmd, "peer-port"), givenInt(cmd, "gossip-port")
+		s.DNSPort = givenInt(cmd, "dns-port")
 		if f.Changed("vote") {
 			s.Vote = vote
 		}

@@ -39,7 +39,7 @@ func TestRoundTrip(t *testing.T) {
 		return m
 	}
 	modeltest.RoundTrip[Model, api.Service](t, resourceSchema(), named, valid,
-		"Source", "SourceNode", "Revision", "CreatedAt", "CreateKey", "UpdatedAt", "Rollout", "Built", "ProgramRevision")
+		"Source", "SourceNode", "DeclaredWith", "Revision", "CreatedAt", "CreateKey", "UpdatedAt", "Rollout", "Built", "ProgramRevision")
 }
 
 // What is left out is what the API fills in.

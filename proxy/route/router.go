@@ -164,6 +164,10 @@ type Match struct {
 	Route   *Route   // for Routed
 	// Guard must let the request in first; nil if everybody may come in.
 	Guard *guard.Guard
+	// Among limits a Weighted call to some instances; nil if all count.
+	Among *Among
+	// Caller is the instance that calls; nil for a visitor.
+	Caller *api.Ref
 }
 
 // Match finds where a request for a host and path goes. It never allocates for a

@@ -2,6 +2,7 @@ package route
 
 import (
 	"io"
+	"iter"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -22,6 +23,11 @@ type Service struct {
 	version  atomic.Uint64
 	balancer atomic.Pointer[balancer]
 	cursor   atomic.Uint64
+
+	// declared counts the changes of instances after which shared is outdated, beside those of version.
+	declared     atomic.Uint64
+	shared       atomic.Pointer[shared] // nil until a call needs it
+	sharedCursor atomic.Uint64
 
 	tallies  [mostTallies]*tally // the last opened comes first; guarded by the router's mutex
 	attached attachment
@@ -166,13 +172,20 @@ func (s *Service) current() *balancer {
 	if old != nil && old.version == version {
 		return old
 	}
+	b := s.balance(version, s.instances.Load().all())
+	s.balancer.CompareAndSwap(old, b)
+	return b
+}
+
+// balance returns a balancer over some of the service's instances.
+func (s *Service) balance(version uint64, targets iter.Seq[*Target]) *balancer {
 	var (
 		groups  []*group
 		weights []uint64
 		fleets  = make(map[string][]*Target)
 		shares  = make(map[string]uint64)
 	)
-	for t := range s.instances.Load().all() {
+	for t := range targets {
 		w, fleet := t.share()
 		switch {
 		case w == 0:
@@ -186,7 +199,5 @@ func (s *Service) current() *balancer {
 	for _, fleet := range slices.Sorted(maps.Keys(fleets)) {
 		groups, weights = append(groups, newGroup(s.router, fleets[fleet])), append(weights, shares[fleet])
 	}
-	b := newBalancer(version, groups, weights)
-	s.balancer.CompareAndSwap(old, b)
-	return b
+	return newBalancer(version, groups, weights)
 }

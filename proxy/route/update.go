@@ -189,6 +189,9 @@ func (r *Router) declare(t *Target, inst *api.Instance) {
 	in := t.weighted()
 	old := t.instance.Swap(inst)
 	now, fleet := t.share()
+	if old == nil || old.Source != inst.Source || old.RetiredAt != nil {
+		t.service.declared.Add(1)
+	}
 	// The node of a fleet's member decides how near the member is.
 	if now != before || in != t.weighted() || fleet != "" && (old == nil || old.Fleet != fleet || owner(old) != owner(inst)) {
 		t.service.version.Add(1)

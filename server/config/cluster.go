@@ -57,6 +57,9 @@ func (l *loader) checkPorts() {
 	if p := c.TLSPort; p != 0 && (p == c.Port || p == c.Cluster.PeerPort || p == c.Cluster.GossipPort) {
 		l.addSetting("tls_port", strconv.Itoa(p), "a port that is neither port, peer_port nor gossip_port", "")
 	}
+	if p := c.DNSPort; p != 0 && (p == c.Port || p == c.TLSPort || p == c.Cluster.PeerPort || p == c.Cluster.GossipPort) {
+		l.addSetting("dns_port", strconv.Itoa(p), "a port that is neither port, tls_port, peer_port nor gossip_port", "")
+	}
 	var names []string
 	for _, given := range c.TLSNames {
 		name := strings.ToLower(given)

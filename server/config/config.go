@@ -60,6 +60,9 @@ type Config struct {
 	TLSPort  int      `json:"tls_port,omitempty"`
 	TLSNames []string `json:"tls_names,omitempty"`
 
+	// DNSPort answers the internal names for other machines; 0: no such port.
+	DNSPort int `json:"dns_port,omitempty"`
+
 	// These are the lists of settings.tls. CertFiles and KeyFiles are pairs; without KeyFiles, each of
 	// CertFiles holds its key too.
 	Resolvers []string `json:"resolvers,omitempty"`
@@ -187,6 +190,7 @@ type Flags struct {
 	Email   string
 	Staging bool
 
+	DNSPort  *int
 	TLSPort  *int
 	TLSNames []string
 
@@ -236,6 +240,7 @@ func (f Flags) texts() map[string]flagText {
 	}
 	number("port", "--port", f.Port)
 	number("tls_port", "--tls-port", f.TLSPort)
+	number("dns_port", "--dns-port", f.DNSPort)
 	number("bootstrap_expect", "--bootstrap-expect", f.BootstrapExpect)
 	number("peer_port", "--peer-port", f.PeerPort)
 	number("gossip_port", "--gossip-port", f.GossipPort)

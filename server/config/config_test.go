@@ -68,6 +68,7 @@ http_bind = "127.0.0.2"
 close_metadata = true
 port = 9090
 tls_port = 9443
+dns_port = 9053
 proxy_protocol = true
 fast_lane = true
 tls_names = ["Ten.example.com", "*.ten.example.com", "10.0.0.9"]
@@ -180,7 +181,7 @@ func TestFull(t *testing.T) {
 	want := &Config{
 		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		File: filepath.Join(dir, fileName), DataDir: filepath.Join(dir, "state"),
-		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
+		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, Port: 9090, TLSPort: 9443, DNSPort: 9053, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
 
 		ProxyProtocol: true, FastLane: true,
@@ -258,7 +259,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.Traces, c.AccessLog = tr.Traces, d.AccessLog
 	a, _ := load(t, alerted)
 	c.Alerts = a.Alerts
-	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
+	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest", "DeclaredWith"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
 	for i := range s.NumField() {

@@ -67,7 +67,7 @@ func code(s string) string {
 
 func settingsTable(t *testing.T, keys []key[Config]) string {
 	one := 1
-	flags := Flags{Port: &one, BootstrapExpect: &one, PeerPort: &one, GossipPort: &one, TLSPort: &one, Vote: new(bool)}
+	flags := Flags{Port: &one, BootstrapExpect: &one, PeerPort: &one, GossipPort: &one, TLSPort: &one, DNSPort: &one, Vote: new(bool)}
 	for v, i := reflect.ValueOf(&flags).Elem(), 0; i < v.NumField(); i++ {
 		switch f := v.Field(i); f.Kind() {
 		case reflect.String:

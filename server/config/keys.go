@@ -58,6 +58,7 @@ var settingKeys = append([]key[Config]{
 	text("http_bind", "address for that port alone, such as 127.0.0.1 behind a proxy on the same machine; \"\": bind", func(c *Config) *string { return &c.HTTPBind }),
 	count("tls_port", "port that serves the same over TLS, with a certificate of the cluster's CA, which 'ten cluster ca' prints; 0: none", 0, 65535, func(c *Config) *int { return &c.TLSPort }),
 	list("tls_names", "further names and addresses of that certificate", func(c *Config) *[]string { return &c.TLSNames }),
+	count("dns_port", "UDP and TCP port that answers the names under .internal for other machines; 0: none", 0, 65535, func(c *Config) *int { return &c.DNSPort }),
 	word("domain", "the root domain: instances are {id}.{service}.{domain}", func(c *Config) *string { return &c.Domain }).
 		wants(`a host name such as "example.com"`),
 	list("trusted_proxies", "addresses and networks of proxies in front; ten believes what they say of a visitor's address and scheme", func(c *Config) *[]string { return &c.TrustedProxies }),
