@@ -60,6 +60,11 @@ func (x *execution) run(ctx context.Context, started, hangUp func()) (int, error
 	defer cancel()
 	defer a.stills.commands.Delete(x)
 	defer func() { a.logError("record of a command not removed", x.ref, a.clearCommand(ctx, x.rec)) }()
+	leave, err := x.joinNetwork()
+	if err != nil {
+		return 0, notStarted(x.ref, err)
+	}
+	defer leave()
 	proc, err := x.startThawed(ctx)
 	if err != nil {
 		return 0, notStarted(x.ref, err)
@@ -111,7 +116,7 @@ func (x *execution) start(ctx context.Context) (proc driver.Process, err error) 
 	}
 	rec.Handle = new(proc.Handle())
 	a.logError("command not recorded", x.ref, a.records.Save(rec))
-	if d, ok := x.drv.(driver.Refresher); ok {
+	if d, ok := x.drv.(driver.Refresher); ok && spec.Image == nil {
 		d.Refresh(ctx, proc.Handle(), func(err error) { a.logError("a command does not see its directory change", x.ref, err) })
 	}
 	return proc, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/limits"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
 
 // run is one run of a program: from before its start until everything is put away.
@@ -28,10 +29,14 @@ type run struct {
 	// freezes counts freezes and thaws, so it is odd while the program is frozen.
 	freezes atomic.Uint64
 
+	network *network.Network // nil unless it has a private one
+
 	began     time.Time
 	endView   func() // see refreshView
 	refusal   string // see supervisor.refusal
 	unhealthy string // why the program of a trial has not passed its check
+
+	commandChecks commandChecks
 
 	// An adopted run has none of these.
 	svc   *api.Service
@@ -69,7 +74,7 @@ func (s *supervisor) do(a action, ev event) {
 	case doDrain:
 		s.drain()
 	case doTerminate:
-		s.signal("terminate", s.run.proc.Terminate)
+		s.signal("terminate", s.terminate)
 	case doKill:
 		s.signal("kill", s.run.proc.Kill)
 	case doPutAway:
@@ -157,11 +162,9 @@ func (a *Agent) launch(ctx context.Context, svc *api.Service, r *run) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, svc.StartupTimeout.Std())
 	defer cancel()
-	port, err := a.ports.TakeFixed(svc.Port)
-	if err != nil {
+	if err := a.takePort(svc, r); err != nil {
 		return err
 	}
-	r.rec.Port = port
 	unlock, err := a.transfers.dirs.Lock(ctx, ref) // a fetch that was called off may not have ended yet
 	if err != nil {
 		return fmt.Errorf("prepare program: %w", err)
@@ -224,6 +227,7 @@ func (a *Agent) prepareProgram(svc *api.Service, drv driver.Driver, r *run) (spe
 	if err != nil {
 		return spec, fmt.Errorf("prepare program: %w", err)
 	}
+	enterNetwork(&spec, r.network)
 	a.checkStart(svc, p, drv, &spec)
 	r.svc, r.spec, r.short = svc, spec, p.short
 	return spec, nil
@@ -274,19 +278,19 @@ func (a *Agent) prepareData(ctx context.Context, ref api.Ref, svc *api.Service) 
 // await waits until the program accepts connections.
 func (s *supervisor) await() {
 	r, rec, svc := s.run, s.run.rec, s.m.Service
-	port, socket, owns := rec.Port, rec.Socket, s.owns()
+	listening := s.listening()
 	s.during(func(ctx context.Context) func() {
-		ep, err := s.agent.cfg.Readiness.Wait(ctx, port, socket, owns)
+		ep, err := listening(ctx)
 		for api.IsShortage(err) && ctx.Err() == nil {
 			s.agent.logShortage(s.ref, err)
 			select {
 			case <-time.After(shortPause):
-				ep, err = s.agent.cfg.Readiness.Wait(ctx, port, socket, owns)
+				ep, err = listening(ctx)
 			case <-ctx.Done():
 			}
 		}
 		if err == nil && rec.Trial {
-			err = s.judge(ctx, r, svc, rec.Program, ep)
+			err = s.judge(ctx, r, svc, rec, ep)
 		}
 		return func() {
 			if err != nil { // startup_timeout does the rest
@@ -323,9 +327,12 @@ func (s *supervisor) checkIn(d time.Duration) {
 }
 
 func (s *supervisor) check() {
-	r, ep, path := s.run, *s.run.rec.Endpoint, s.m.Service.Health
+	r, rec, svc := s.run, s.run.rec, s.m.Service
 	s.during(func(ctx context.Context) func() {
-		err := s.checkThawed(ctx, r, ep, path)
+		err := s.checkThawed(ctx, r, *rec.Endpoint, svc.Health)
+		if err == nil {
+			err = s.agent.checkByCommand(ctx, r, svc, rec)
+		}
 		hits, hindered := s.agent.cfg.Limits.Hits(s.ref), s.agent.cfg.Hindrance(s.ref)
 		return func() {
 			s.hindered = joinReasons(hindered, s.refusal())
@@ -431,13 +438,12 @@ func (a *Agent) putAway(ref api.Ref, r *run, purge, removed bool) {
 		if r.rec.Socket != "" {
 			a.logError("socket not removed", ref, a.removeSocket(ref, r.rec.Socket))
 		}
-		if r.rec.Port != 0 {
-			a.ports.Free(r.rec.Port)
-		}
+		a.freePort(r)
 		a.logError("record not removed", ref, a.records.Remove(&r.rec))
 	}
 	a.logError("data not restored", ref, a.undoEnded(ref))
 	if removed {
+		a.logError("writable layer not removed", ref, a.removeLayer(ref))
 		a.logError("half fetched data not removed", ref, a.transfers.forget(a.ctx, ref))
 		a.logError("socket not removed", ref, a.removeSocketDir(ref))
 	}

@@ -35,6 +35,10 @@ type Record struct {
 	Socket   string        `json:"socket,omitempty"`
 	Endpoint *api.Endpoint `json:"endpoint,omitempty"` // null until it accepts connections
 
+	// Network is the id of its private network, in which Port is. Exposed are the ports that its image names.
+	Network string `json:"network,omitempty"`
+	Exposed []int  `json:"exposed,omitempty"`
+
 	ServiceRevision uint64       `json:"service_revision,omitempty"`
 	SpecSum         string       `json:"spec_sum,omitempty"` // of what the program was started from
 	StopTimeout     api.Duration `json:"stop_timeout,omitempty"`
@@ -53,6 +57,8 @@ type Record struct {
 	// Bundle is the digest that it runs from. Copy names its copy at level process.
 	Bundle string `json:"bundle,omitempty"`
 	Copy   string `json:"copy,omitempty"`
+	// StopSignal is the number of the signal that its image names.
+	StopSignal int `json:"stop_signal,omitempty"`
 	// Trial says that the program gets no request before it has passed a health check.
 	Trial bool `json:"trial,omitempty"`
 	// Proving says that a sleeper was started only to prove a revision.
