@@ -4,12 +4,22 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
 
-// maxCalls bounds the open connections of one network.
+// The ports of a name that do not lead to the same port of an instance.
+const (
+	httpPort = 80 // the proxy speaks HTTP
+	// endpointPort leads to the instance's endpoint. SRV names it when the service names no port, because
+	// the port of a sleeper is not known.
+	endpointPort = 1
+)
+
+// maxCalls bounds one network's HTTP connections, and the others that wait for their instance. The proxy
+// bounds those that it carries.
 const maxCalls = 1024
 
 // caller is one private network. Whatever arrives at its sockets comes from its instance.
@@ -65,9 +75,16 @@ func (c *caller) carry(conn *net.TCPConn) {
 		return
 	}
 	k.metrics.tcp.Inc()
-	go func() { // the proxy owns the stream, and ends it when it closes
-		defer func() { <-c.open }()
-		k.cfg.Stream(conn, m, int(dialled.Port()))
+	k.joining.Add(1)
+	go func() { // the proxy's Close ends it
+		defer func() { <-c.open; k.joining.Add(-1) }()
+		port := int(dialled.Port())
+		if spec := m.Service.Spec(); port == endpointPort || spec != nil && spec.Network != api.NetworkPrivate {
+			port = 0
+		}
+		if k.cfg.Carry(conn, c.ref, m, port) != nil { // the cause may name other tenants
+			c.tell(fmt.Sprintf("%s has taken no connection on port %d; the server's log says why", hostOf(to), dialled.Port()))
+		}
 	}()
 }
 
@@ -139,6 +156,14 @@ func (l *Listener) Accept() (net.Conn, error) {
 func (l *Listener) Close() error {
 	l.once.Do(func() { close(l.closed) })
 	return nil
+}
+
+// SetDeadline closes the listener unless t is zero. That is how a server stops accepting.
+func (l *Listener) SetDeadline(t time.Time) error {
+	if t.IsZero() {
+		return nil
+	}
+	return l.Close()
 }
 
 // Addr implements net.Listener.

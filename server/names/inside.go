@@ -1,6 +1,7 @@
 package names
 
 import (
+	"cmp"
 	"context"
 	"net/netip"
 	"slices"
@@ -11,9 +12,6 @@ import (
 
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
-
-// httpPort is the port of a name at which the proxy speaks HTTP.
-const httpPort = 80
 
 // reverseZone holds the reverse names of [Addresses].
 const reverseZone = ".19.198.in-addr.arpa."
@@ -97,8 +95,8 @@ func (c *caller) internal(req *dns.Msg, q question) *dns.Msg {
 		return authoritative(req, dns.RcodeSuccess, addressRecord(asked.Name, addr))
 	}
 	port := httpPort
-	if q.prefix != "_http._tcp" {
-		port = c.keeper.portOf(m)
+	if spec := m.Service.Spec(); spec != nil && q.prefix != "_http._tcp" {
+		port = cmp.Or(spec.Port, endpointPort)
 	}
 	out := authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, hostOf(q.to), port))
 	out.Extra = append(out.Extra, addressRecord(hostOf(q.to)+".", addr))

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,8 +30,10 @@ type Config struct {
 	Router *route.Router
 	// HTTP takes a connection to port 80 of a name. Its remote address is a [route.Call].
 	HTTP func(net.Conn)
-	// Stream carries a connection to a port of where a call leads, and closes it. It returns at its end.
-	Stream func(conn net.Conn, to route.Match, port int)
+	// Carry takes over a connection to a port of where a call leads; port 0 is the instance's endpoint. It
+	// returns once bytes flow, or the connection is reset.
+	Carry func(conn net.Conn, from api.Ref, to route.Match, port int) error
+	Shelf Shelf
 	// Tell adds a line to the log of an instance.
 	Tell func(api.Ref, string) error
 	// Resolvers lists the server's resolvers as host:port; nil means those of /etc/resolv.conf.
@@ -52,20 +55,20 @@ type Keeper struct {
 	cancel context.CancelFunc
 	begun  chan struct{} // closed by Begin
 	paused chan struct{} // closed under mu; no loop starts afterwards
-	loops  sync.WaitGroup
-	work   sync.WaitGroup // what the loops have started, but for calls
-	// watchers wait for the ends of networks.
-	watchers sync.WaitGroup
+
+	accepting sync.WaitGroup // the loops that accept calls
+	joining   atomic.Int64   // TCP connections that are accepted, and not carried yet
+	loops     sync.WaitGroup // those that read questions
+	work      sync.WaitGroup // the answers under way
+	watchers  sync.WaitGroup // they wait for the ends of networks
 
 	mu        sync.Mutex
 	served    map[string]Sockets // by the network's id
-	inherited map[string]Sockets
 	notes     map[api.Ref]*notes // of the instances that have a network
 	handsOver bool
-	offer     *offer
 }
 
-// Open returns a keeper. It takes over the sockets of the keeper before it, if that offers them.
+// Open returns a keeper. Release frees it.
 func Open(ctx context.Context, cfg Config) (_ *Keeper, err error) {
 	if cfg.Resolvers == nil {
 		cfg.Resolvers = systemResolvers("/etc/resolv.conf")
@@ -73,19 +76,15 @@ func Open(ctx context.Context, cfg Config) (_ *Keeper, err error) {
 	k := &Keeper{
 		cfg: cfg, forwarder: &forwarder{list: cfg.Resolvers, slots: make(chan struct{}, maxForwards)},
 		begun: make(chan struct{}), paused: make(chan struct{}), logLimit: rate.NewLimiter(1, 20),
-		served: map[string]Sockets{}, inherited: map[string]Sockets{}, notes: map[api.Ref]*notes{},
+		served: map[string]Sockets{}, notes: map[api.Ref]*notes{},
 	}
 	if k.metrics, err = newMetrics(cfg.Registerer); err != nil {
 		return nil, fmt.Errorf("register metrics of names: %w", err)
 	}
-	if err = takeOffer(ctx, cfg.Dir, k.inherited); err != nil {
-		err = fmt.Errorf("take over the sockets for names: %w", err)
-	} else if cfg.Outside.Port != 0 {
-		err = k.openOutside(ctx)
-	}
-	if err != nil {
-		k.closeInherited("")
-		return nil, err
+	if cfg.Outside.Port != 0 {
+		if err := k.openOutside(ctx); err != nil {
+			return nil, err
+		}
 	}
 	k.ctx, k.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	return k, nil
@@ -94,12 +93,11 @@ func Open(ctx context.Context, cfg Config) (_ *Keeper, err error) {
 // Begin says that every running program is adopted, and that calls can be carried. It removes what is
 // left of other networks.
 func (k *Keeper) Begin() {
-	k.closeInherited("")
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	entries, _ := os.ReadDir(k.cfg.Dir) // there may be none
 	for _, e := range entries {
-		if _, ok := k.served[e.Name()]; !ok && e.Name() != offerFile {
+		if _, ok := k.served[e.Name()]; !ok {
 			_ = os.Remove(filepath.Join(k.cfg.Dir, e.Name())) // the next start tries again
 		}
 	}
@@ -139,7 +137,9 @@ func (k *Keeper) Serve(id string, ref api.Ref, s Sockets, done <-chan struct{}) 
 	})
 	if !closed(k.paused) {
 		k.serveDNS(newServer(c.answer, true, &k.work), s)
-		k.loops.Go(func() { c.accept(s.Calls) })
+	}
+	if !closed(k.paused) && !k.handsOver {
+		k.accepting.Go(func() { c.accept(s.Calls) })
 	}
 }
 
@@ -172,6 +172,7 @@ func (k *Keeper) pause() {
 	}
 	k.mu.Unlock()
 	k.loops.Wait()
+	k.accepting.Wait()
 }
 
 // Release stops serving; calls under way continue. It must come before the networks are left to the next
@@ -185,13 +186,10 @@ func (k *Keeper) Release() (err error) {
 	k.cancel()
 	k.mu.Unlock()
 	k.watchers.Wait()
-	k.closeInherited("")
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.handsOver && len(k.served) > 0 {
-		if k.offer, err = newOffer(k.cfg.Dir, k.served); err != nil {
-			err = fmt.Errorf("offer the sockets for names: %w", err)
-		}
+	if k.handsOver {
+		err = k.shelve()
 	}
 	k.outside.close()
 	return err

@@ -33,10 +33,9 @@ type Outside struct {
 func (k *Keeper) openOutside(ctx context.Context) error {
 	o := &k.cfg.Outside
 	address := net.JoinHostPort(o.Bind, strconv.Itoa(o.Port))
-	key := "port " + address
-	s, inherited := k.Inherited(key)
+	key := "port " + strconv.Itoa(o.Port)
+	s, inherited := k.unshelve(key, 2)
 	if !inherited {
-		k.closeInherited("port ") // another bind with the same port would be in the way
 		var lc net.ListenConfig
 		var err error
 		if s.DNSStream, err = lc.Listen(ctx, "tcp", address); err == nil {
