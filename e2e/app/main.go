@@ -183,6 +183,7 @@ func routes(starts int, fds []string) http.Handler {
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, "%s %d %d\n", os.Getenv("TENEMENT_INSTANCE"), os.Getpid(), requests.Add(1))
 	})
+	callRoutes(mux)
 	mux.HandleFunc("/note", note)
 	mux.HandleFunc("/file", file)
 	mux.HandleFunc("/starts", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, starts) })
