@@ -87,6 +87,9 @@ func (c *call) pick() *route.Target {
 		return c.among.Pick(c.avoid)
 	}
 	if c.route == nil {
+		if c.picker != nil {
+			return c.picker(c.avoid)
+		}
 		return c.service.Pick(c.avoid)
 	}
 	for range 1 + maxCrashes {

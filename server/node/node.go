@@ -25,6 +25,7 @@ import (
 	"github.com/tenement-fleet/tenement/proxy"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 	"github.com/tenement-fleet/tenement/runtime/agent"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/fence"
@@ -77,6 +78,8 @@ type Config struct {
 	Uncounted func(api.Ref) bool
 	// Bound limits the listeners' connections. The node exports its metrics.
 	Bound *front.Bound
+	// Streams holds the TCP connections that are carried to instances, and the sockets for the next node.
+	Streams *stream.Set
 	// Start is for the history.
 	Start Start
 }
@@ -120,6 +123,8 @@ type Node struct {
 	certificates *certificates.Keeper
 	history      *history.Store
 
+	tcp tcp
+
 	observers observers
 	alerts    *alerts.Keeper
 
@@ -148,7 +153,7 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
 		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
-		n.openObservers, n.openNetworks, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.start, n.prepareNetworks,
+		n.openObservers, n.openNetworks, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.openTCP, n.start, n.serveTCP, n.prepareNetworks,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err
@@ -299,7 +304,7 @@ func (n *Node) openAgent(ctx context.Context, opts Config) error {
 	a, err := agent.New(agent.Config{
 		NodeID: n.consensus.ID(), DataDir: n.cfg.DataDir,
 		RunDir: n.path("run"), SocketDir: n.path("sock"),
-		Drivers: opts.Drivers, Limits: n.able.Limits, Hidden: n.hiddenPaths(), Specs: n.specs(), Gate: gate{n.router, opts.Uncounted}, Output: n.logs,
+		Drivers: opts.Drivers, Limits: n.able.Limits, Hidden: n.hiddenPaths(), Specs: n.specs(), Gate: gate{n.router, opts.Uncounted, opts.Streams}, Output: n.logs,
 		Readiness: n.readiness, Checker: checks{health.NewChecker(health.CheckerConfig{Domain: n.cfg.Domain}), n.router}, Reporter: n.consensus,
 		Data: n.dataSources(), Networks: n.networks,
 		Storage: n.storage, Hindrance: n.hindrance, CheckMissing: n.replicas.CheckMissing, LastFailover: func(ref api.Ref) string { return n.consensus.View().LastFailover(ref) },
@@ -346,7 +351,7 @@ func (n *Node) openFence(opts Config) (err error) {
 func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	here := replicated{local{Agent: n.agent, node: n.consensus, storage: n.storage, assigned: n.specs().Assigned, now: n.now}, n.replicas}
 	all := anywhere{calls: n.calls, node: n.consensus, agent: n.agent}
-	c := cluster{Node: n.consensus, able: n.able, keys: n.peers.Keyring}
+	c := cluster{Node: n.consensus, able: n.able, keys: n.peers.Keyring, ports: n.ownPorts()}
 	provider, err := n.openProvider(opts.Version)
 	if err != nil {
 		return err
@@ -374,7 +379,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 	n.proxy, err = proxy.New(proxy.Config{
 		Router: n.router, Waker: ask, Creator: ask, Observer: n.observers.hook,
 		Local: n.api, Logger: n.log, Registerer: n.registry, Now: opts.Now, Peers: n.peers.Port,
-		TrustedProxies: trusted,
+		TrustedProxies: trusted, Streams: opts.Streams,
 	})
 	if err != nil {
 		return err
@@ -384,7 +389,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		History: allHistory{n}, Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates, Tickets: n.api,
 		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider, Metrics: metrics.Exporter,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
-		Usage: n.usage.meter,
+		Usage: n.usage.meter, PortProblems: n.portProblems,
 	}
 	n.peers.Port.SetHandler(peering.Handler(n.calls.Here))
 	return nil
@@ -410,6 +415,7 @@ func (n *Node) gossipAddresses() (out []string) {
 
 // Close stops the node's parts in reverse order. The programs keep running.
 func (n *Node) Close() error {
+	n.tcp.close()
 	if n.proxy != nil {
 		n.proxy.Close()
 	}
