@@ -31,7 +31,7 @@ var allowed = map[string][]string{
 	"cmd/terraform-provider-ten": {"provider", "server/config"},
 	"provider":                   {"provider", "runtime/bundle", "api"},
 	"provider/acctest":           {"provider", "server", "runtime", "api"},
-	"server":                     {"server/node", "server/debug", "server/certificates", "server/machine", "server/config", "server/auth", "consensus", "runtime", "proxy", "api"},
+	"server":                     {"server/node", "server/names", "server/debug", "server/certificates", "server/machine", "server/config", "server/auth", "consensus", "runtime", "proxy", "api"},
 	"server/node": {
 		"server/peers", "server/peering", "server/machine", "server/config", "server/httpapi", "server/auth", "server/registry", "server/telemetry",
 		"server/debug", "server/history", "server/bundles", "server/backups", "server/moves", "server/replicas", "server/certificates", "server/usage",
@@ -45,7 +45,7 @@ var allowed = map[string][]string{
 	"server/backups":         {"server/bundles", "server/peering", "consensus", "runtime", "api"},
 	"server/certificates":    {"server/peering", "consensus", "api"},
 	"server/usage":           {"proxy/route", "api"},
-	"server/names":           {"proxy/route", "api"},
+	"server/names":           {"proxy/route", "proxy/stream", "api"},
 	"server/debug":           {},
 	"server/history":         {"consensus/state", "api"},
 	"server/alerts":          {"consensus", "runtime/metadata", "api"},

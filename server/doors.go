@@ -17,19 +17,20 @@ import (
 	"github.com/tenement-fleet/tenement/server/certificates"
 )
 
-// The names of the doors. A successor inherits all but the last.
+// The names of the doors. A successor inherits all but the last two.
 const (
 	listenerHTTP   = "http"
 	listenerAdmin  = "admin"
 	listenerTLS    = "tls"       // if there is one
 	listenerPassed = "passed on" // requests that still reach the predecessor
+	listenerCalls  = "calls"     // connections of programs to port 80 of internal names
 )
 
 // door is a listener and the server behind it.
 type door struct {
 	name string
 	net.Listener
-	relay *relay // nil for listenerPassed, which shares the relay of listenerHTTP
+	relay *relay // nil for listenerPassed and listenerCalls, which share the relay of listenerHTTP
 	http  httpServer
 }
 
@@ -135,8 +136,11 @@ func (s *server) openDoors(before *predecessor) {
 	if before != nil {
 		s.doors = append(s.doors, &door{name: listenerPassed, Listener: before})
 	}
+	s.doors = append(s.doors, &door{name: listenerCalls, Listener: s.calls})
 	for _, d := range s.doors {
 		switch d.name {
+		case listenerCalls:
+			d.http = front.New(front.Config{Handler: s.door(listenerHTTP).relay, Bound: s.bound, Logger: s.opts.Logger})
 		case listenerAdmin:
 			d.http = newAdminServer(d.relay, s.opts.Logger)
 			d.Listener.(*net.UnixListener).SetUnlinkOnClose(true) // the last server removes the socket

@@ -24,6 +24,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/config"
 	"github.com/tenement-fleet/tenement/server/debug"
 	"github.com/tenement-fleet/tenement/server/machine"
+	"github.com/tenement-fleet/tenement/server/names"
 	"github.com/tenement-fleet/tenement/server/node"
 )
 
@@ -134,7 +135,7 @@ func run(ctx context.Context, opts *Options, before *predecessor) error {
 	}
 	s := &server{
 		opts: opts, cfg: cfg, able: machine.Examine(ctx, opts.Drivers, cfg.DataDir, opts.simulated), bound: newBound(cfg, opts.Logger),
-		upgrades: make(chan upgrade, 1), ended: make(chan struct{}), streams: newStreams(cfg),
+		upgrades: make(chan upgrade, 1), ended: make(chan struct{}), streams: newStreams(cfg), calls: names.NewListener(),
 	}
 	defer s.close()
 	if err := s.start(ctx, before); err != nil {
@@ -162,6 +163,8 @@ type server struct {
 	resign  func()         // ends the reports to the service manager
 	serving sync.WaitGroup // the doors' accept loops, and the reports to the service manager
 	web     atomic.Pointer[certificates.Keeper]
+
+	calls *names.Listener // of the door listenerCalls
 
 	receiving sync.WaitGroup // see receiveStreams
 
@@ -221,7 +224,7 @@ func (s *server) nodeConfig(uncounted func(api.Ref) bool) node.Config {
 	return node.Config{
 		Config: s.cfg, Version: s.opts.Version, Logger: s.opts.Logger, Now: s.opts.Now, Drivers: s.opts.Drivers, Machine: s.able,
 		Guard: s.opts.Guard, Fatal: s.opts.Fatal, Upgrade: s.upgrade, HTTPPort: port, Uncounted: uncounted, Bound: s.bound, Start: start,
-		Streams: s.streams,
+		Streams: s.streams, Calls: s.calls.Pass,
 	}
 }
 
@@ -333,12 +336,15 @@ func (s *server) end(ctx context.Context, how endReason) error {
 	if how == endInterrupted {
 		limit = drainInterrupted
 	}
+	visitors := func(d *door) bool { return d.name != listenerCalls } // their requests may still need calls
 	for _, d := range s.doors {
-		_ = d.Close() // new clients are refused at once
+		if visitors(d) {
+			_ = d.Close() // new clients are refused at once
+		}
 	}
 	s.node.ClosePorts()
 	if err := within.Limit(ctx, limit, func(ctx context.Context) error {
-		return errors.Join(s.drain(ctx, func(*door) bool { return true }), s.streams.Drain(ctx))
+		return errors.Join(s.drain(ctx, visitors), s.streams.Drain(ctx))
 	}); err != nil {
 		s.opts.Logger.Info("connections are cut off", "error", err)
 	}

@@ -29,8 +29,11 @@ type Config struct {
 	Servers func(context.Context) []netip.AddrPort
 	// Serve is told of each network before a program starts in it, and of each that is adopted. It is on
 	// the path of a wake, and must not wait. It may be nil.
-	Serve  func(*Network)
-	Logger *slog.Logger // nil means none
+	Serve func(*Network)
+	// Inherit gives an adopted network the listeners that the last ten had there, and reports whether it
+	// has. It may be nil.
+	Inherit func(*Network) bool
+	Logger  *slog.Logger // nil means none
 }
 
 // Manager has the private networks of one ten. It does nothing to the machine before the first is needed.
@@ -155,7 +158,7 @@ func (m *Manager) Adopt(ref api.Ref, id string, pid int) (*Network, error) {
 		m.strays.Store(true)
 		return nil, err
 	}
-	if m.cfg.Serve != nil {
+	if m.cfg.Serve != nil && (m.cfg.Inherit == nil || !m.cfg.Inherit(n)) {
 		if err := n.Do(n.listen); err != nil {
 			m.cfg.Logger.Error("an instance resolves no names until it is restarted", "instance", ref, "error", err)
 		}

@@ -69,8 +69,8 @@ func (b *book) address(to api.Ref) (netip.Addr, error) {
 	if len(b.byAddr) >= maxNames {
 		return netip.Addr{}, errBookFull
 	}
-	addr := b.free(hostOf(to))
-	if err := b.write(addr.String() + " " + hostOf(to) + "\n"); err != nil {
+	addr := b.free(Host(to))
+	if err := b.write(addr.String() + " " + Host(to) + "\n"); err != nil {
 		return netip.Addr{}, fmt.Errorf("keep its address: %w", err)
 	}
 	b.byName[to], b.byAddr[addr] = addr, to

@@ -83,7 +83,7 @@ func (c *caller) carry(conn *net.TCPConn) {
 			port = 0
 		}
 		if k.cfg.Carry(conn, c.ref, m, port) != nil { // the cause may name other tenants
-			c.tell(fmt.Sprintf("%s has taken no connection on port %d; the server's log says why", hostOf(to), dialled.Port()))
+			c.tell(fmt.Sprintf("%s has taken no connection on port %d; the server's log says why", Host(to), dialled.Port()))
 		}
 	}()
 }

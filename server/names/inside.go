@@ -88,7 +88,7 @@ func (c *caller) internal(req *dns.Msg, q question) *dns.Msg {
 	}
 	addr, err := c.book.address(q.to)
 	if err != nil {
-		c.tell(hostOf(q.to) + " has no address: " + err.Error())
+		c.tell(Host(q.to) + " has no address: " + err.Error())
 		return reply(req, dns.RcodeServerFailure)
 	}
 	if wantsA {
@@ -98,8 +98,8 @@ func (c *caller) internal(req *dns.Msg, q question) *dns.Msg {
 	if spec := m.Service.Spec(); spec != nil && q.prefix != "_http._tcp" {
 		port = cmp.Or(spec.Port, endpointPort)
 	}
-	out := authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, hostOf(q.to), port))
-	out.Extra = append(out.Extra, addressRecord(hostOf(q.to)+".", addr))
+	out := authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, Host(q.to), port))
+	out.Extra = append(out.Extra, addressRecord(Host(q.to)+".", addr))
 	return out
 }
 
@@ -114,6 +114,6 @@ func (c *caller) reverse(req *dns.Msg, name string) *dns.Msg {
 	case asked.Qtype != dns.TypePTR:
 		return authoritative(req, dns.RcodeSuccess)
 	default:
-		return authoritative(req, dns.RcodeSuccess, &dns.PTR{Hdr: header(asked.Name, dns.TypePTR), Ptr: hostOf(to) + "."})
+		return authoritative(req, dns.RcodeSuccess, &dns.PTR{Hdr: header(asked.Name, dns.TypePTR), Ptr: Host(to) + "."})
 	}
 }

@@ -45,8 +45,8 @@ func parseName(name string) (q question, ok bool) {
 	return q, api.ValidName(q.to.Service)
 }
 
-// hostOf returns the internal name of a service or an instance, without a final dot.
-func hostOf(to api.Ref) string { return under(to, api.InternalDomain) }
+// Host returns the internal name of a service or an instance, without a final dot.
+func Host(to api.Ref) string { return under(to, api.InternalDomain) }
 
 func under(to api.Ref, domain string) string {
 	if to.ID == "" {

@@ -187,7 +187,7 @@ func TestRefusalTellsNothingOfTenants(t *testing.T) {
 		defer r.mu.Unlock()
 		return strings.ReplaceAll(m.String()+r.told[len(r.told)-1], id, "ID")
 	}
-	if exists, missing := answer("bob"), answer("eve"); exists != missing || !strings.Contains(exists, `allow = ["shop:alice", "*:{id}"] in [service.db]`) {
+	if exists, missing := answer("bob"), answer("zoe"); exists != missing || !strings.Contains(exists, `allow = ["shop:alice", "*:{id}"] in [service.db]`) {
 		t.Errorf("got\n%s\nand\n%s", exists, missing)
 	}
 	for i := range 50 {

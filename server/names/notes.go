@@ -79,7 +79,7 @@ func (k *Keeper) refused(call route.Call, err error, short bool) {
 		reason, why = refusedRule, k.whyRefused(call)
 	}
 	k.metrics.refused.WithLabelValues(reason).Inc()
-	k.tell(call.From, hostOf(call.To)+" leads nowhere: "+why)
+	k.tell(call.From, Host(call.To)+" leads nowhere: "+why)
 }
 
 func (k *Keeper) whyRefused(call route.Call) string {

@@ -82,8 +82,8 @@ func (k *Keeper) answerOutside(req *dns.Msg) (*dns.Msg, func(context.Context, st
 		m = authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, under(q.to, k.cfg.Router.Domain()), webPort))
 	case listen == 0 || isWeb || q.prefix == "_tcp":
 	case asked.Qtype == dns.TypeSRV:
-		m = authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, hostOf(q.to), listen))
-		m.Extra = append(k.serverRecords(hostOf(q.to)+".", dns.TypeA), m.Extra...)
+		m = authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, Host(q.to), listen))
+		m.Extra = append(k.serverRecords(Host(q.to)+".", dns.TypeA), m.Extra...)
 	case q.prefix == "":
 		m = authoritative(req, dns.RcodeSuccess, k.serverRecords(asked.Name, asked.Qtype)...)
 	}

@@ -18,6 +18,7 @@ func (n *Node) openNetworks(context.Context, Config) error {
 	}
 	n.networks = network.New(network.Config{
 		File: n.path("network"), Addresses: n.cfg.PrivateRange(), Servers: n.serverPorts, Logger: n.log,
+		Serve: n.serveNames, Inherit: n.inheritNames,
 	})
 	n.onClose(func() error { return n.networks.Release(n.adopted) })
 	return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -42,6 +43,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/history"
 	"github.com/tenement-fleet/tenement/server/httpapi"
 	"github.com/tenement-fleet/tenement/server/machine"
+	"github.com/tenement-fleet/tenement/server/names"
 	"github.com/tenement-fleet/tenement/server/peering"
 	"github.com/tenement-fleet/tenement/server/peers"
 	"github.com/tenement-fleet/tenement/server/registry"
@@ -80,6 +82,8 @@ type Config struct {
 	Bound *front.Bound
 	// Streams holds the TCP connections that are carried to instances, and the sockets for the next node.
 	Streams *stream.Set
+	// Calls takes the HTTP connections of programs to internal names. Their requests come back to [Node.Proxy].
+	Calls func(net.Conn)
 	// Start is for the history.
 	Start Start
 }
@@ -123,7 +127,8 @@ type Node struct {
 	certificates *certificates.Keeper
 	history      *history.Store
 
-	tcp tcp
+	tcp   tcp
+	names *names.Keeper
 
 	observers observers
 	alerts    *alerts.Keeper
@@ -153,7 +158,8 @@ func Open(ctx context.Context, opts Config) (_ *Node, err error) {
 	machine.RememberProbes(opts.Drivers, opts.DataDir) // the directory may not have existed before
 	for _, step := range []func(context.Context, Config) error{
 		n.openHistory, n.openPeers, n.openStorage, n.openStores, n.openBundles, n.openBackups, n.openReplicas, n.openMoves, n.openRouter, n.openCertificates, n.openAlerts,
-		n.openObservers, n.openNetworks, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.openTCP, n.start, n.serveTCP, n.prepareNetworks,
+		n.openObservers, n.openNetworks, n.openNames, n.openAgent, n.openRunner, n.openHTTP, n.openGossip, n.openTCP, n.start, n.serveTCP, n.prepareNetworks,
+		n.beginNames,
 	} {
 		if err := step(ctx, opts); err != nil {
 			return nil, err

@@ -17,8 +17,10 @@ import (
 
 // This file holds most of the methods that package server calls.
 
-// Proxy answers visitors and the API, by host name.
-func (n *Node) Proxy() http.Handler { return n.proxy.Logged(n.certificates.Handler(n.proxy)) }
+// Proxy answers visitors and the API, by host name, and the calls of programs.
+func (n *Node) Proxy() http.Handler {
+	return n.proxy.WithCalls(n.proxy.Logged(n.certificates.Handler(n.proxy)), n.names.Reach)
+}
 
 // API answers the HTTP API whatever the host.
 func (n *Node) API() http.Handler { return n.api }
@@ -60,6 +62,7 @@ func (n *Node) AwaitWakes(ctx context.Context) error { return n.proxy.AwaitWakes
 // HandOver tells the node that a successor is about to take over.
 func (n *Node) HandOver() {
 	n.proxy.RefusePeerWakes()
+	n.names.HandOver()
 	n.tcp.handOver()
 }
 

@@ -146,12 +146,16 @@ func (n *Node) clusterPortProblems(ctx context.Context) []api.Health {
 	for _, answer := range peering.PortProblems.Gather(ctx, n.calls, peering.Empty{}) {
 		all = append(all, answer...)
 	}
-	slices.SortFunc(all, func(a, b api.Health) int { return cmp.Or(cmp.Compare(a.About, b.About), cmp.Compare(a.Reason, b.Reason)) })
+	slices.SortFunc(all, func(a, b api.Health) int {
+		return cmp.Or(cmp.Compare(a.About, b.About), cmp.Compare(a.Reason, b.Reason))
+	})
 	return all
 }
 
 // ownPorts returns the ports of this server that the state may not know.
-func (n *Node) ownPorts() []string { return []string{n.httpPort, strconv.Itoa(n.cfg.TLSPort)} }
+func (n *Node) ownPorts() []string {
+	return []string{n.httpPort, strconv.Itoa(n.cfg.TLSPort), strconv.Itoa(n.cfg.DNSPort)}
+}
 
 // checkListen refuses a listen port that a server has for itself.
 func (c cluster) checkListen(s *api.Service) error {
