@@ -50,7 +50,7 @@ func (w *wires) set(node, addr string) {
 }
 
 // fleet starts a proxy for each node, all connected, with the service "app".
-func fleet(t *testing.T, names ...string) (map[string]*rig, *wires) {
+func fleet(t testing.TB, names ...string) (map[string]*rig, *wires) {
 	w := &wires{addrs: make(map[string]string), dials: make(map[string]int)}
 	rigs := make(map[string]*rig)
 	for _, name := range names {

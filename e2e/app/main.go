@@ -3,6 +3,7 @@
 //
 //	APP_START_DELAY  wait that long before listening
 //	APP_TICK         print a numbered line to stdout that often
+//	APP_ECHO         speak no HTTP: greet each connection with a line, and echo
 //	APP_FAIL         exit with that code instead of listening
 //	APP_LIFE         exit with code 3 after that long
 //	APP_BEAT         append the monotonic clock, pid and id to that file every 2 ms, for ever
@@ -71,6 +72,11 @@ func main() {
 	ln, err := net.Listen("tcp", "127.0.0.1:"+os.Getenv("PORT"))
 	if err != nil {
 		log.Fatal(err)
+	}
+	if os.Getenv("APP_ECHO") != "" {
+		go greetAndEcho(ln)
+		<-ctx.Done()
+		return
 	}
 	go func() {
 		<-ctx.Done()

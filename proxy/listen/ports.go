@@ -211,7 +211,7 @@ func (p *Ports) take(conn net.Conn, service string, early []byte) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ctx.Err() != nil {
+	if p.ctx.Err() != nil || p.stopped && early != nil { // a stopped node knows of no later guard
 		v.place.Leave()
 		stream.Reset(conn)
 		return

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"errors"
 	"io"
 	"net"
 	"time"
@@ -17,6 +18,8 @@ const (
 	undecided        // nobody
 	withdrawn        // the client, with a name
 )
+
+var errWithdrawn = errors.New("the client has named an instance")
 
 // screened reports whether bytes that have come must go no further.
 func (st *stream) screened(dir int, p []byte) bool {

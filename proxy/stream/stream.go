@@ -205,7 +205,9 @@ func (st *stream) pump(dir int) {
 	switch {
 	case err == nil:
 		st.finish(dir)
-	case errors.Is(err, os.ErrDeadlineExceeded) && st.state.Load() == frozen, errors.Is(err, net.ErrClosed):
+	case errors.Is(err, os.ErrDeadlineExceeded) && st.state.Load() == frozen, errors.Is(err, errWithdrawn):
+	case errors.Is(err, net.ErrClosed):
+		st.end(false) // as a rule it has ended already
 	case errors.Is(err, errWrite):
 		// What that end has sent before is still worth delivering: often it says why it left.
 		st.broken.Store(true)
@@ -277,7 +279,7 @@ func (st *stream) copy(dir int) error {
 	}
 	if len(out) > 0 {
 		if st.screened(dir, out) {
-			return net.ErrClosed
+			return errWithdrawn
 		}
 		st.note(dir, len(out))
 	}
