@@ -2,7 +2,9 @@ package e2e
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -143,6 +145,24 @@ func (s *ten) checkRefusals() {
 	if _, ok := s.instances()["db:nobody"]; ok {
 		s.t.Error("a call has created an instance")
 	}
+	s.checkChangeOfRule()
+}
+
+// checkChangeOfRule takes a permission away from a program that has an address and an open connection.
+func (s *ten) checkChangeOfRule() {
+	s.t.Helper()
+	mail := api.Service{Command: appBinary, Allow: []api.Callers{"shop:*"}}
+	s.put("/api/services/mail", mail)
+	s.put("/api/instances/mail:main", api.Instance{Desired: api.DesiredRunning})
+	address := s.want(aliceShop, "/lookup?name=mail", "198.19.")
+	s.want(aliceShop, "/call?url=http://"+address, "main ")
+	mail.Allow = []api.Callers{"shop:bob"}
+	s.put("/api/services/mail", mail)
+	for path, want := range map[string]string{"/call?url=http://" + address: "404", "/query?address=" + address + ":25": "reset"} {
+		if status, body := s.get(aliceShop, path); status != 502 || !strings.Contains(body, want) {
+			s.t.Errorf("%s without a permission: %d %s", path, status, body)
+		}
+	}
 }
 
 func (s *ten) checkDNSPort() {
@@ -153,6 +173,16 @@ func (s *ten) checkDNSPort() {
 		if err != nil || len(m.Answer) != 1 || m.Answer[0].(*dns.SRV).Port != 6379 || len(m.Extra) != 2 {
 			s.t.Fatalf("over %s: %v, %v", network, m, err)
 		}
+	}
+	// A client with TLS sends the name that it has looked up.
+	conn, err := tls.Dial("tcp", s.host+":6379", &tls.Config{ServerName: "cache.internal", InsecureSkipVerify: true})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer conn.Close()
+	fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
+	if answer, err := io.ReadAll(conn); !strings.Contains(string(answer), "main ") {
+		s.t.Errorf("the listen port answers %q, %v", answer, err)
 	}
 }
 

@@ -35,6 +35,12 @@ isolation = %[2]q
 network = "private"
 port = 80
 env = { HOSTILE = "1", LISTEN_HOST = "0.0.0.0" }
+
+[service.closed]
+command = %[1]q
+isolation = %[2]q
+allow = ["none"]
+env = { HOSTILE = "1" }
 `
 
 // TestHostileNetwork has the second table of docs/isolation.md. All that the tenant calls is a mock in the
@@ -78,6 +84,21 @@ func TestHostileNetwork(t *testing.T) {
 					t.Errorf("reach %s: %q, which the table does not know", what, why)
 				}
 			}
+			if network == "private" {
+				s.tryNames(t)
+			}
 		})
+	}
+}
+
+// tryNames has the table's rows about calls.
+func (s *site) tryNames(t *testing.T) {
+	ask(t, s.port, "eve.private", "/up")
+	ask(t, s.port, "eve.closed", "/up")
+	for name, open := range map[string]bool{"eve.private": true, "alice.private": false, "nobody.private": false, "eve.closed": false} {
+		why := string(ask(t, s.port, "eve.hostile", "/reach?address="+name+".internal:80"))
+		if open && why != "" || !open && !strings.HasSuffix(why, "no such host") {
+			t.Errorf("call %s: %q, which the table does not know", name, why)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/proxy"
@@ -22,6 +23,10 @@ func (v *visitor) destination(name string) (to proxy.Destination, _ stream.Reaso
 	m := route.Match{Kind: route.Local}
 	if host, _ := route.ParseHost(name); name != "" && host.Name != r.Domain() {
 		m = r.Match(name, "/")
+		// A client that has found the port by the DNS port sends that name. It stands for the public one.
+		if sub, ok := strings.CutSuffix(host.Name, "."+api.InternalDomain); ok && m.Kind == route.Unknown {
+			m = r.Match(sub+"."+r.Domain(), "/")
+		}
 	}
 	to.Service = v.service
 	switch {

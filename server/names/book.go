@@ -13,10 +13,8 @@ import (
 	"sync"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
-
-// Addresses is the range in which each name has an address.
-var Addresses = netip.MustParsePrefix("198.19.0.0/16")
 
 // maxNames is how many names one caller may look up while it runs: half of the range.
 const maxNames = 1 << 15
@@ -82,7 +80,7 @@ func (b *book) address(to api.Ref) (netip.Addr, error) {
 func (b *book) free(host string) netip.Addr {
 	h := fnv.New32a()
 	_, _ = h.Write([]byte(host)) // never fails
-	raw := Addresses.Addr().As4()
+	raw := network.Names.Addr().As4()
 	for n := uint16(h.Sum32()>>16 ^ h.Sum32()); ; n += 257 { // an odd step visits every address
 		binary.BigEndian.PutUint16(raw[2:], n)
 		addr := netip.AddrFrom4(raw)

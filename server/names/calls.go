@@ -8,6 +8,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
 
 // The ports of a name that do not lead to the same port of an instance.
@@ -55,7 +56,7 @@ func (c *caller) carry(conn *net.TCPConn) {
 	switch {
 	case !known:
 		k.metrics.refused.WithLabelValues(refusedUnknown).Inc()
-		c.tell("a connection to an address in " + Addresses.String() + " is refused: this instance has not looked it up since its start")
+		c.tell("a connection to an address in " + network.Names.String() + " is refused: this instance has not looked it up since its start")
 		reset(conn)
 		return
 	case !take(c.open):

@@ -24,7 +24,7 @@ type Shelf interface {
 type Sockets struct {
 	DNS       net.PacketConn
 	DNSStream net.Listener
-	// Calls accepts every connection to [Addresses], with the dialled address as LocalAddr.
+	// Calls accepts every connection to [network.Names], with the dialled address as LocalAddr.
 	Calls net.Listener
 }
 

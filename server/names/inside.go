@@ -13,7 +13,7 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
 
-// reverseZone holds the reverse names of [Addresses].
+// reverseZone holds the reverse names of [network.Names].
 const reverseZone = ".19.198.in-addr.arpa."
 
 // answer implements answerer for a private network. It knows the short names itself, because nginx has no
@@ -103,7 +103,7 @@ func (c *caller) internal(req *dns.Msg, q question) *dns.Msg {
 	return out
 }
 
-// reverse answers the reverse name of one of [Addresses].
+// reverse answers the reverse name of one of [network.Names].
 func (c *caller) reverse(req *dns.Msg, name string) *dns.Msg {
 	low, high, _ := strings.Cut(strings.TrimSuffix(name, reverseZone), ".")
 	addr, _ := netip.ParseAddr("198.19." + high + "." + low) // no name has the zero address

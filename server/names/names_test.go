@@ -21,6 +21,7 @@ import (
 	"github.com/tenement-fleet/tenement/internal/nettest"
 	"github.com/tenement-fleet/tenement/proxy/route"
 	"github.com/tenement-fleet/tenement/proxy/stream"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
 
 var alice = api.Ref{Service: "shop", ID: "alice"}
@@ -253,7 +254,8 @@ func TestBook(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "book")
 	b := must(openBook(path))
 	given := map[netip.Addr]api.Ref{}
-	for i := range maxNames {
+	const count = 2000 // some thirty of them collide
+	for i := range count {
 		if i == 1000 { // ten was killed within a write
 			f := must(os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0))
 			must(f.WriteString("198.19.1.1 a-long-name-that-was-never-told.internal"))
@@ -265,11 +267,14 @@ func TestBook(t *testing.T) {
 	}
 	b = must(openBook(path))
 	for addr, want := range given {
-		if got, _ := b.name(addr); got != want || must(b.address(want)) != addr || !Addresses.Contains(addr) {
+		if got, _ := b.name(addr); got != want || must(b.address(want)) != addr || !network.Names.Contains(addr) {
 			t.Fatalf("%s is %s, want %s", addr, got, want)
 		}
 	}
-	if _, err := b.address(alice); len(given) != maxNames || !errors.Is(err, errBookFull) {
+	for i := 0; len(b.byAddr) < maxNames; i++ {
+		b.byAddr[b.free(fmt.Sprint(i))] = api.Ref{}
+	}
+	if _, err := b.address(alice); len(given) != count || !errors.Is(err, errBookFull) {
 		t.Errorf("%d addresses, and then %v", len(given), err)
 	}
 }
