@@ -260,6 +260,8 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.Traces, c.AccessLog = tr.Traces, d.AccessLog
 	a, _ := load(t, alerted)
 	c.Alerts = a.Alerts
+	m, _ := load(t, mirrored)
+	c.Registries = m.Registries
 	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest", "DeclaredWith"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
@@ -296,7 +298,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 		}
 	}
 	for _, k := range names(serviceKeys) {
-		if !strings.Contains(full+deployed+replicated+imaged, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
+		if !strings.Contains(full+deployed+replicated+imaged+withEnvFile, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
 			t.Errorf("the full file lacks service.NAME.%s", k)
 		}
 	}

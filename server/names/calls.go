@@ -8,6 +8,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/proxy/route"
+	"github.com/tenement-fleet/tenement/runtime/network"
 )
 
 // The ports of a name that do not lead to the same port of an instance.
@@ -55,7 +56,7 @@ func (c *caller) carry(conn *net.TCPConn) {
 	switch {
 	case !known:
 		k.metrics.refused.WithLabelValues(refusedUnknown).Inc()
-		c.tell("a connection to an address in " + Addresses.String() + " is refused: this instance has not looked it up since its start")
+		c.tell("a connection to an address in " + network.Names.String() + " is refused: this instance has not looked it up since its start")
 		reset(conn)
 		return
 	case !take(c.open):
@@ -83,7 +84,7 @@ func (c *caller) carry(conn *net.TCPConn) {
 			port = 0
 		}
 		if k.cfg.Carry(conn, c.ref, m, port) != nil { // the cause may name other tenants
-			c.tell(fmt.Sprintf("%s has taken no connection on port %d; the server's log says why", hostOf(to), dialled.Port()))
+			c.tell(fmt.Sprintf("%s has taken no connection on port %d; the server's log says why", Host(to), dialled.Port()))
 		}
 	}()
 }
