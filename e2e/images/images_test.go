@@ -172,8 +172,10 @@ func (c trial) run(t *testing.T, name string) (row string) {
 	size := memory(before.PID)
 
 	// The instances get an idle_timeout only for this step, so that they sleep at no other.
-	s.reload(strings.ReplaceAll(toml, "\nimage =", "\nidle_timeout = \"100ms\"\nimage ="))
-	stop := timed(func() { s.await(ref, api.StateAsleep) })
+	stop := timed(func() {
+		s.reload(strings.ReplaceAll(toml, "\nimage =", "\nidle_timeout = \"100ms\"\nimage ="))
+		s.await(ref, api.StateAsleep)
+	})
 	if stop >= api.DefaultStopTimeout.Std() {
 		t.Errorf("it ended after %s, so by SIGKILL", stop)
 	}
