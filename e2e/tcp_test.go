@@ -239,7 +239,7 @@ db = ["alice", "bob"]
 	f.owners(f.nodes[1], "db:alice", "db:bob")
 	for _, s := range f.nodes {
 		for id, want := range map[string]string{"alice": "alice|127.0.10.1|f", "bob": "bob|127.0.10.1|t"} {
-			s.run("sleep", "db:"+id)
+			s.run("stop", "db:"+id)
 			until(t, patience, func() error { // PostgreSQL listens a moment before it lets anybody in
 				if out, err := psql(s, id, "require", query); out != want {
 					return fmt.Errorf("%s through %s: %s: %w", id, s.host, out, err)
