@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -23,7 +24,15 @@ type PrivateReadiness interface {
 const defaultPrivatePort = 8080
 
 // wantedPorts returns the ports on which the program of a run says that it listens; none if it does not say.
-func wantedPorts(*run) []int { return nil }
+func wantedPorts(r *run) []int {
+	if r.app.image == nil {
+		return nil
+	}
+	if port, err := strconv.ParseUint(r.app.image.Variables()["PORT"], 10, 16); err == nil && port != 0 {
+		return []int{int(port)}
+	}
+	return r.app.image.Ports
+}
 
 func (a *Agent) isPrivate(svc *api.Service) bool {
 	return svc.Network == api.NetworkPrivate && a.cfg.Networks != nil

@@ -60,6 +60,9 @@ type Config struct {
 	TLSPort  int      `json:"tls_port,omitempty"`
 	TLSNames []string `json:"tls_names,omitempty"`
 
+	// DNSPort answers the internal names for other machines; 0: no such port.
+	DNSPort int `json:"dns_port,omitempty"`
+
 	// These are the lists of settings.tls. CertFiles and KeyFiles are pairs; without KeyFiles, each of
 	// CertFiles holds its key too.
 	Resolvers []string `json:"resolvers,omitempty"`
@@ -95,6 +98,8 @@ type Config struct {
 	Cluster Cluster `json:"cluster"`
 	Backup  Backup  `json:"backup,omitzero"`
 	Alerts  []Alert `json:"alerts,omitempty"` // by name
+
+	Registries []Registry `json:"registries,omitempty"` // of images
 
 	Defaults  Defaults       `json:"defaults"`
 	Services  []*api.Service `json:"services,omitempty"` // by name; defaults filled in, valid
@@ -189,6 +194,7 @@ type Flags struct {
 	Email   string
 	Staging bool
 
+	DNSPort  *int
 	TLSPort  *int
 	TLSNames []string
 
@@ -238,6 +244,7 @@ func (f Flags) texts() map[string]flagText {
 	}
 	number("port", "--port", f.Port)
 	number("tls_port", "--tls-port", f.TLSPort)
+	number("dns_port", "--dns-port", f.DNSPort)
 	number("bootstrap_expect", "--bootstrap-expect", f.BootstrapExpect)
 	number("peer_port", "--peer-port", f.PeerPort)
 	number("gossip_port", "--gossip-port", f.GossipPort)
@@ -274,6 +281,7 @@ func (l *loader) load() (*Config, error) {
 	l.readTraces()
 	l.checkAccessLog()
 	l.readAlerts()
+	l.readRegistries()
 	l.checkSockets()
 	l.checkFixedPorts()
 	l.checkListen()
@@ -467,4 +475,4 @@ func (l *loader) parse(name string, data []byte) {
 }
 
 // tables are the tables of tenement.toml.
-var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert"}
+var tables = []string{"settings", "cluster", "service", "instances", "routing", "backup", "traces", "alert", "registry"}

@@ -69,6 +69,7 @@ close_metadata = true
 private_addresses = "10.213.0.0/16"
 port = 9090
 tls_port = 9443
+dns_port = 9053
 proxy_protocol = true
 fast_lane = true
 tls_names = ["Ten.example.com", "*.ten.example.com", "10.0.0.9"]
@@ -181,7 +182,7 @@ func TestFull(t *testing.T) {
 	want := &Config{
 		AccessLog: defaultAccessLog, Traces: defaultTraces,
 		File: filepath.Join(dir, fileName), DataDir: filepath.Join(dir, "state"),
-		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, PrivateAddresses: "10.213.0.0/16", Port: 9090, TLSPort: 9443, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
+		Bind: "127.0.0.1", HTTPBind: "127.0.0.2", CloseMetadata: true, PrivateAddresses: "10.213.0.0/16", Port: 9090, TLSPort: 9443, DNSPort: 9053, TLSNames: []string{"ten.example.com", "*.ten.example.com", "10.0.0.9"}, Domain: "example.com",
 		TrustedProxies: []string{"127.0.0.1/32", "::1/128", "10.0.0.0/8"},
 
 		ProxyProtocol: true, FastLane: true,
@@ -259,7 +260,9 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	c.Traces, c.AccessLog = tr.Traces, d.AccessLog
 	a, _ := load(t, alerted)
 	c.Alerts = a.Alerts
-	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest"}
+	m, _ := load(t, mirrored)
+	c.Registries = m.Registries
+	notWritten := []string{"Built", "ProgramRevision", "Name", "Source", "SourceNode", "Revision", "CreatedAt", "UpdatedAt", "CreateKey", "Rollout", "SpawnOnRequest", "DeclaredWith"}
 	together := map[string]string{"isolation_fallbacks": "isolation"}
 	s := reflect.ValueOf(*c.Services[0])
 	for i := range s.NumField() {
@@ -295,7 +298,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 		}
 	}
 	for _, k := range names(serviceKeys) {
-		if !strings.Contains(full+deployed+replicated+imaged, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
+		if !strings.Contains(full+deployed+replicated+imaged+withEnvFile, "\n"+strings.TrimPrefix(k, "placement.")+" = ") {
 			t.Errorf("the full file lacks service.NAME.%s", k)
 		}
 	}

@@ -25,7 +25,7 @@ func TestDocs(t *testing.T) {
 		"settings": settingsTable(t, settingKeys), "cluster": settingsTable(t, clusterKeys), "service": serviceTable(), "routing": keyTable(routingKeys),
 		"traces": strings.ReplaceAll(settingsTable(t, tracesKeys), "`"+tracesPrefix, "`"),
 		"jobs":   keyTable(jobKeys), "instance": keyTable(instanceKeys), "backup": keyTable(backupKeys),
-		"alert": keyTable(alertKeys),
+		"alert": keyTable(alertKeys), "registry": keyTable(registryKeys),
 	} {
 		marks := regexp.MustCompile(`(?s)(<!-- table: ` + name + ` -->\n).*?(<!-- end -->)`)
 		if n := len(marks.FindAllIndex(got, -1)); n != 1 {
@@ -67,7 +67,7 @@ func code(s string) string {
 
 func settingsTable(t *testing.T, keys []key[Config]) string {
 	one := 1
-	flags := Flags{Port: &one, BootstrapExpect: &one, PeerPort: &one, GossipPort: &one, TLSPort: &one, Vote: new(bool)}
+	flags := Flags{Port: &one, BootstrapExpect: &one, PeerPort: &one, GossipPort: &one, TLSPort: &one, DNSPort: &one, Vote: new(bool)}
 	for v, i := reflect.ValueOf(&flags).Elem(), 0; i < v.NumField(); i++ {
 		switch f := v.Field(i); f.Kind() {
 		case reflect.String:

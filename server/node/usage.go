@@ -39,6 +39,11 @@ func (n *Node) clusterUsage(ctx context.Context, id string) api.Usage {
 	return n.usage.cluster.Usage(ctx, id)
 }
 
+// selectUsage is clusterUsage with only the instances that keep accepts.
+func (n *Node) selectUsage(ctx context.Context, keep func(api.InstanceUsage) bool) api.Usage {
+	return n.usage.cluster.Select(ctx, keep)
+}
+
 func (n *Node) certificateEnds() (first time.Time) {
 	if n.cfg.TLSPort == 0 {
 		return first
@@ -66,6 +71,6 @@ func (n meters) Past(ctx context.Context, node string, q api.SeriesQuery) (usage
 
 // Size implements storage.Sleepers.
 func (n meters) Size(ref api.Ref) (api.Size, bool) {
-	used, current := n.usage.sizes.Of(ref)
+	used, current := n.usage.sizes.Want(ref)
 	return used, current && !n.agent.Stirred(ref)
 }
