@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -199,7 +201,32 @@ func TestListen(t *testing.T) {
 	})
 }
 
-// TestPsql: the real client finds each tenant's real database by name, through another server too.
+// TestTCPToLostServer: a client does not wait for ever for a server that has stopped answering.
+func TestTCPToLostServer(t *testing.T) {
+	if !long() {
+		t.Skip("skipped: takes long; set TEN_E2E_LONG=1")
+	}
+	t.Parallel()
+	port := nettest.ReservePort(t)
+	f := startFleet(t, 2, appConfig(fmt.Sprintf("isolation = \"process\"\nlisten = %d", port), `APP_ECHO = "1"`))
+	first, second := f.nodes[0], f.nodes[1]
+	first.run("spawn", "app:a")
+	first.run("spawn", "app:b")
+	owner, _ := f.owners(first, "app:a", "app:b")
+	for range 10 {
+		if e := first.echo(port); owner["app:"+e.id] == second {
+			defer second.kill()
+			_ = second.cmd.Process.Signal(syscall.SIGSTOP)
+			if _, err := io.ReadAll(e); !errors.Is(err, syscall.ECONNRESET) {
+				t.Errorf("the connection ends with %v", err)
+			}
+			return
+		}
+	}
+	t.Fatal("no connection goes to the second server")
+}
+
+// TestPsql: the real client finds and wakes each tenant's real database by name, through another server too.
 func TestPsql(t *testing.T) {
 	if !long() {
 		t.Skip("skipped: takes long; set TEN_E2E_LONG=1")
@@ -220,6 +247,7 @@ if [ ! -d pg ]; then
   initdb --no-sync -D pg -U app -A scram-sha-256 --pwfile=/dev/stdin <<END
 secret
 END
+  echo host all all 127.0.10.1/32 scram-sha-256 >>pg/pg_hba.conf
   [ $TENEMENT_INSTANCE = bob ] && openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=bob -keyout pg/server.key -out pg/server.crt && echo ssl=on >>pg/postgresql.conf
 fi
 exec postgres -D pg -p $PORT -k '' -c cluster_name=$TENEMENT_INSTANCE
@@ -230,9 +258,12 @@ startup_timeout = "2m"
 [instances]
 db = ["alice", "bob"]
 `, found[0], port))
+	psqlCommand := func(s *ten, id, mode string, args ...string) *exec.Cmd {
+		to := fmt.Sprintf("host=%s.db.localhost hostaddr=%s port=%d user=app password=secret dbname=postgres sslmode=%s", id, s.host, port, mode)
+		return exec.Command("psql", append(args, "-XAt", to)...)
+	}
 	psql := func(s *ten, id, mode, query string) (string, error) {
-		cmd := exec.Command("psql", "-XAtc", query, fmt.Sprintf("host=%s.db.localhost hostaddr=%s port=%d user=app password=secret dbname=postgres sslmode=%s", id, s.host, port, mode))
-		out, err := cmd.CombinedOutput()
+		out, err := psqlCommand(s, id, mode, "-c", query).CombinedOutput()
 		return strings.TrimSpace(string(out)), err
 	}
 	const query = "select current_setting('cluster_name'), client_addr, ssl from pg_stat_activity join pg_stat_ssl using (pid) where pid = pg_backend_pid()"
@@ -240,18 +271,28 @@ db = ["alice", "bob"]
 	for _, s := range f.nodes {
 		for id, want := range map[string]string{"alice": "alice|127.0.10.1|f", "bob": "bob|127.0.10.1|t"} {
 			s.run("stop", "db:"+id)
-			until(t, patience, func() error { // PostgreSQL listens a moment before it lets anybody in
-				if out, err := psql(s, id, "require", query); out != want {
-					return fmt.Errorf("%s through %s: %s: %w", id, s.host, out, err)
-				}
-				return nil
-			})
+			if out, err := psql(s, id, "require", query); out != want {
+				t.Errorf("%s through %s: %s: %v", id, s.host, out, err)
+			}
 		}
 		if out, err := psql(s, "nobody", "prefer", query); err == nil || !strings.Contains(out, "no database of this name") {
 			t.Errorf("an unknown name: %s: %v", out, err)
 		}
+		s.run("start", "db:alice")
 		if out, err := psql(s, "alice", "disable", "select 1"); out != "1" {
 			t.Errorf("without TLS: %s: %v", out, err)
+		}
+	}
+	for _, s := range f.nodes { // ten ends the TLS of alice, and passes that of bob through
+		for _, id := range []string{"alice", "bob"} {
+			old := s.pid()
+			script := fmt.Sprintf("select 1;\n\\! %s --data-dir %s upgrade >/dev/null\nselect 2;", tenBinary, s.dataDir)
+			cmd := psqlCommand(s, id, "require", "-v", "ON_ERROR_STOP=1")
+			cmd.Stdin = strings.NewReader(script)
+			if out, err := cmd.CombinedOutput(); string(out) != "1\n2\n" || s.pid() == old {
+				t.Errorf("a session with %s across an upgrade of %s: %s: %v", id, s.host, out, err)
+			}
+			waitGone(t, old)
 		}
 	}
 }

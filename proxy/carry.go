@@ -36,6 +36,10 @@ type Destination struct {
 	Port int
 	// Host is the name that the client has asked for, for the access log.
 	Host string
+	// Speaks is set by a caller that has read the client's first bytes.
+	Speaks Speaks
+
+	peek func() []byte // returns them otherwise
 }
 
 // Carry joins a TCP connection to an instance, on this node or another, and wakes the instance if need
@@ -45,6 +49,7 @@ func (p *Proxy) Carry(ctx context.Context, conn net.Conn, caller string, to Dest
 	place, err := p.streams.Admit(conn, stream.Client{Name: caller})
 	if err == nil {
 		defer place.Leave()
+		to.peek = func() []byte { return stream.Peek(conn) }
 		err = p.Join(ctx, place, conn.RemoteAddr(), to, func(*stream.End) (stream.End, error) { return stream.End{Conn: conn}, nil })
 	}
 	if err != nil {
@@ -108,8 +113,11 @@ func (p *Proxy) reach(ctx context.Context, to Destination, peer bool, join func(
 		}
 		var program stream.End
 		if backend.Peer != nil {
-			program, err = c.dialPeer(ctx, target, backend, to.Port)
-		} else {
+			if program, err = c.dialPeer(ctx, target, backend, &to); errors.Is(err, errSpeaks) {
+				to.look()
+				program, err = c.dialPeer(ctx, target, backend, &to)
+			}
+		} else if err = c.awaitReady(ctx, backend, &to); err == nil {
 			program.Conn, err = c.dialProgram(ctx, backend.Endpoint, to.Port)
 		}
 		if err == nil {

@@ -28,6 +28,7 @@ const (
 	streamPrefix   = "tcp "
 	streamProtocol = "tenement-stream/1"
 	headerPort     = "Tenement-Port"
+	headerSpeaks   = "Tenement-Speaks"
 	headerNode     = "Tenement-Node" // that asks
 	headerSecret   = "Tenement-Stream-Secret"
 	headerReason   = "Tenement-Reason" // of a refusal, quoted
@@ -37,7 +38,7 @@ const (
 var errPeerFailed = errors.New("the instance's server can't connect to it")
 
 // dialPeer connects to an instance on another node.
-func (c *call) dialPeer(ctx context.Context, target *route.Target, backend *route.Backend, port int) (stream.End, error) {
+func (c *call) dialPeer(ctx context.Context, target *route.Target, backend *route.Backend, to *Destination) (stream.End, error) {
 	conn, err := c.p.poolConfig(backend.Endpoint).Dial(ctx, false)
 	if err != nil {
 		return stream.End{}, fmt.Errorf("%w: %w", upstream.ErrNotSent, err)
@@ -45,7 +46,7 @@ func (c *call) dialPeer(ctx context.Context, target *route.Target, backend *rout
 	_ = conn.SetDeadline(c.holdLimit().Add(target.MigrationTime() + streamDial))
 	records := &stream.Records{Secret: stream.NewSecret(), Dialled: true}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
-	err = askForStream(conn, target.Ref(), port, c.p.router.Self(), records.Secret)
+	err = askForStream(conn, target.Ref(), to, c.p.router.Self(), records.Secret)
 	if stop(); err != nil {
 		_ = conn.Close() // nothing is left to send
 		return stream.End{}, err
@@ -61,12 +62,13 @@ func (c *call) dialPeer(ctx context.Context, target *route.Target, backend *rout
 }
 
 // askForStream returns nil if the other node has switched protocols.
-func askForStream(conn net.Conn, ref api.Ref, port int, self string, secret []byte) error {
+func askForStream(conn net.Conn, ref api.Ref, to *Destination, self string, secret []byte) error {
 	head := []byte("GET / HTTP/1.1\r\nHost: peer\r\nConnection: Upgrade\r\n")
 	for _, field := range [][2]string{
 		{"Upgrade", streamProtocol},
 		{HeaderInstance, streamPrefix + ref.String()},
-		{headerPort, strconv.Itoa(port)},
+		{headerPort, strconv.Itoa(to.Port)},
+		{headerSpeaks, string(to.Speaks)},
 		{headerNode, self},
 		{headerSecret, hex.EncodeToString(secret)},
 	} {
@@ -81,6 +83,8 @@ func askForStream(conn net.Conn, ref api.Ref, port int, self string, secret []by
 		return fmt.Errorf("%w: %w", upstream.ErrNotSent, err)
 	case resp.StatusCode == http.StatusSwitchingProtocols:
 		return nil
+	case resp.StatusCode == errSpeaks.status:
+		return errSpeaks
 	case resp.Header.Get(headerMoved) != "":
 		return errMoved
 	case resp.Header.Get(headerReason) != "":
@@ -108,7 +112,7 @@ func (p *Proxy) serveStream(w http.ResponseWriter, r *http.Request) bool {
 		}
 	}
 	if err == nil {
-		to := Destination{Service: ref.Service, ID: ref.ID, Port: int(port)}
+		to := Destination{Service: ref.Service, ID: ref.ID, Port: int(port), Speaks: Speaks(r.Header.Get(headerSpeaks))}
 		err = p.reach(r.Context(), to, true, func(_ *route.Target, _ *route.Backend, program stream.End) {
 			conn, err := switchToStream(w)
 			if err != nil {
@@ -122,6 +126,8 @@ func (p *Proxy) serveStream(w http.ResponseWriter, r *http.Request) bool {
 	case err == nil:
 	case errors.Is(err, errMovedOn), p.noPeerWakes.Load():
 		NotHere(w)
+	case errors.Is(err, errSpeaks):
+		w.WriteHeader(errSpeaks.status)
 	default:
 		w.Header().Set(headerReason, strconv.QuoteToASCII(err.Error()))
 		w.WriteHeader(http.StatusBadGateway)

@@ -10,11 +10,13 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/nettest"
+	"github.com/tenement-fleet/tenement/proxy/stream"
 )
 
 // accepting calls serve for each connection to a new port, until the test ends.
@@ -43,13 +45,20 @@ func greeter(t testing.TB, name string) api.Endpoint {
 }
 
 // carry returns a connection that the rig has carried, and the program's greeting.
-func (g *rig) carry(to Destination) (net.Conn, string, error) {
+func (g *rig) carry(to Destination, first ...byte) (net.Conn, string, error) {
 	g.proxy.ServeStreams()
 	done := make(chan error, 1)
-	conn, err := net.Dial("tcp", accepting(g.t, func(conn net.Conn) { done <- g.proxy.Carry(context.Background(), conn, "shop:alice", to) }))
-	if err == nil {
-		g.t.Cleanup(func() { conn.Close() })
+	sent := make(chan struct{})
+	conn, err := net.Dial("tcp", accepting(g.t, func(conn net.Conn) {
+		<-sent
+		done <- g.proxy.Carry(context.Background(), conn, "shop:alice", to)
+	}))
+	if err != nil {
+		g.t.Fatal(err)
 	}
+	g.t.Cleanup(func() { conn.Close() })
+	_, err = conn.Write(first)
+	close(sent)
 	if err := errors.Join(err, <-done); err != nil {
 		return nil, "", err
 	}
@@ -75,6 +84,30 @@ func TestCarryWakesAndKeepsAwake(t *testing.T) {
 	}
 	if n := owner.waker.count(ref); n != 2 {
 		t.Errorf("%d wakes", n)
+	}
+}
+
+// TestCarryWaitsForPostgres: a client gets no connection that was made while the database was starting.
+func TestCarryWaitsForPostgres(t *testing.T) {
+	rigs, _ := fleet(t, "a1", "b1")
+	ref := everywhere(rigs, "app:one", "b1")
+	for name, g := range rigs {
+		var accepted atomic.Int64
+		rigs["b1"].router.Open(ref, tcp(accepting(t, func(conn net.Conn) {
+			defer conn.Close()
+			answer := "ready\n"
+			if accepted.Add(1) <= 3 {
+				answer = "E\x00\x00\x00\x13SFATAL\x00C57P03\x00\x00\n"
+			}
+			_, _ = conn.Read(make([]byte, 100))
+			fmt.Fprint(conn, answer)
+		})))
+		for _, want := range []int64{5, 6} { // four questions, and none for the second client
+			_, line, err := g.carry(Destination{Service: "app"}, []byte(stream.SSLRequestBytes)...)
+			if err != nil || line != "ready" || accepted.Load() != want {
+				t.Errorf("through %s: %q, %v, after %d connections", name, line, err, accepted.Load())
+			}
+		}
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/internal/keylock"
 	"github.com/tenement-fleet/tenement/internal/password"
 	"github.com/tenement-fleet/tenement/proxy/front"
 	"github.com/tenement-fleet/tenement/proxy/guard"
@@ -108,6 +109,8 @@ type Proxy struct {
 	noPeerWakes atomic.Bool // see RefusePeerWakes
 
 	pauseLimit time.Duration
+
+	probing keylock.Locks[*route.Backend] // see awaitReady
 
 	observer  *visit.Observer
 	observing atomic.Int64 // requests whose end the observer has yet to see

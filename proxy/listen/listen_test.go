@@ -107,6 +107,10 @@ func (g *rig) run(ref string, weight int, prepare func(net.Conn) net.Conn) {
 	in.SetDefaults()
 	g.router.PutInstance(in)
 	g.router.Open(r, api.Endpoint{Network: "tcp", Address: ln.Addr().String()})
+	target := must(g.router.Await(ctx, r))
+	backend, _ := target.Claim()
+	backend.Ready.Store(true) // these programs know no question whether they are starting
+	target.Release(backend, time.Now())
 }
 
 func plain(conn net.Conn) net.Conn { return conn }

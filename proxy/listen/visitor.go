@@ -13,13 +13,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tenement-fleet/tenement/proxy"
 	"github.com/tenement-fleet/tenement/proxy/stream"
 )
 
 const (
-	// firstWait is how long a client may take to speak first, before a program is asked whether it does.
-	// A client sends its first bytes right after its side of the handshake, so distance adds nothing.
-	firstWait = 20 * time.Millisecond
 	// unclearWait is how long the start of an opening may wait for its rest.
 	unclearWait = time.Second
 	// greetWait bounds each later step before bytes flow.
@@ -58,7 +56,7 @@ func (v *visitor) network() string {
 func (v *visitor) serve(ctx context.Context) {
 	stop := context.AfterFunc(ctx, func() { stream.Reset(v.conn) })
 	defer stop()
-	kind, err := v.await(firstWait)
+	kind, err := v.await(stream.FirstWait)
 	if err == nil && len(v.read) == 0 && !v.reachesAny() {
 		kind, err = v.await(lateWait)
 	}
@@ -129,6 +127,9 @@ func (v *visitor) carry(ctx context.Context, encrypted bool, joined func() bool)
 		return
 	}
 	to.Host = cmp.Or(v.hello.name, v.conn.LocalAddr().String())
+	if to.Speaks = proxy.SpeaksOf(v.read); v.postgres() {
+		to.Speaks = proxy.SpeaksPostgres
+	}
 	client := stream.End{Conn: v.conn, Early: v.read}
 	if len(v.read) == 0 {
 		client.Screen = v.again
@@ -193,7 +194,7 @@ func (v *visitor) handshake(ctx context.Context, certificate *tls.Certificate) (
 
 // refuse closes the connection. A client of PostgreSQL is told why.
 func (v *visitor) refuse(ctx context.Context, why string) {
-	if !v.asked && !slices.Contains(v.hello.protocols, alpnPostgres) {
+	if !v.postgres() {
 		stream.Reset(v.conn)
 		return
 	}
@@ -206,6 +207,9 @@ func (v *visitor) refuse(ctx context.Context, why string) {
 	_, _ = conn.Write(postgresError("ten: " + why))
 	_ = conn.CloseWrite()
 }
+
+// postgres reports whether the visitor is a client of PostgreSQL that has begun TLS.
+func (v *visitor) postgres() bool { return v.asked || slices.Contains(v.hello.protocols, alpnPostgres) }
 
 // reachesAny reports whether the visitor gets an instance without a name.
 func (v *visitor) reachesAny() bool {

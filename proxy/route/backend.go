@@ -18,6 +18,8 @@ type Backend struct {
 
 	// Moved counts the pieces of bodies that have gone to the program and come from it.
 	Moved atomic.Uint64
+	// Ready says that TCP connections need not wait for the program any more.
+	Ready atomic.Bool
 
 	tally    atomic.Pointer[tally] // nil: its answers are not counted
 	attached attachment

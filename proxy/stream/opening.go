@@ -1,5 +1,11 @@
 package stream
 
+import "time"
+
+// FirstWait is how long a client may take to speak first. A client sends its first bytes right after its
+// side of the handshake, so distance adds nothing.
+const FirstWait = 20 * time.Millisecond
+
 // Opening is what the first bytes of a client are.
 type Opening int
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -190,4 +191,24 @@ func Reset(conn net.Conn) {
 // when it knows the destination, so that each destination has all ports.
 func LatePort(_, _ string, raw syscall.RawConn) error {
 	return raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1) })
+}
+
+// Peek returns the first few bytes of a client and leaves them unread. It returns none if the client is
+// silent for [FirstWait].
+func Peek(conn net.Conn) []byte {
+	sc, ok := conn.(syscall.Conn)
+	if !ok {
+		return nil
+	}
+	raw, err := sc.SyscallConn()
+	if err != nil {
+		return nil
+	}
+	buf, n := make([]byte, 16), 0
+	_ = conn.SetReadDeadline(time.Now().Add(FirstWait))
+	_ = raw.Read(func(fd uintptr) bool { // a broken connection shows to the stream too
+		n, _, err = unix.Recvfrom(int(fd), buf, unix.MSG_PEEK)
+		return !errors.Is(err, unix.EAGAIN)
+	})
+	return buf[:max(n, 0)]
 }
