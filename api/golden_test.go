@@ -45,7 +45,7 @@ var types = []any{
 	new(api.RegistryPackage), new(api.RegistrySigningKeys), new(api.RegistryKey),
 	new(api.Route), new(api.Backend), new(api.RouteStatus), new(api.BackendStatus), new(api.Guard), new(api.GuardUser),
 	new(api.Bundle), new(api.ChunkQuery), new(api.MissingChunks), new(api.StoreUsage),
-	new(api.RolloutRules), new(api.ServiceChange), new(api.InstanceDeploy), new(api.RolloutRequest), new(api.RollbackRequest),
+	new(api.RolloutRules), new(api.DeclaredWith), new(api.ServiceChange), new(api.InstanceDeploy), new(api.RolloutRequest), new(api.RollbackRequest),
 	new(api.History), new(api.HistoryEntry), new(api.Revision), new(api.Answers),
 	new(api.RoutesRequest), new(api.RoutePut), new(api.RouteDelete),
 	new(api.Rollout), new(api.MirrorVersions), new(api.MirrorVersion), new(api.MirrorArchives), new(api.MirrorArchive),

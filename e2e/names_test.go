@@ -3,8 +3,8 @@ package e2e
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -174,15 +174,10 @@ func (s *ten) checkDNSPort() {
 			s.t.Fatalf("over %s: %v, %v", network, m, err)
 		}
 	}
-	// A client with TLS sends the name that it has looked up.
-	conn, err := tls.Dial("tcp", s.host+":6379", &tls.Config{ServerName: "cache.internal", InsecureSkipVerify: true})
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	defer conn.Close()
-	fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
-	if answer, err := io.ReadAll(conn); !strings.Contains(string(answer), "main ") {
-		s.t.Errorf("the listen port answers %q, %v", answer, err)
+	// A client with TLS sends the name that it has looked up. The program gets the hello, and answers in HTTP.
+	_, err := tls.Dial("tcp", s.host+":6379", &tls.Config{ServerName: "cache.internal"})
+	if e, ok := errors.AsType[tls.RecordHeaderError](err); !ok || string(e.RecordHeader[:]) != "HTTP/" {
+		s.t.Errorf("the listen port does not lead to the program: %v", err)
 	}
 }
 

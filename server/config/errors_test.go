@@ -32,7 +32,7 @@ var bad = []struct {
 	}},
 	{"key of another table", "port = 1\n[service.a]\ncommand = \"app\"\nport = 2\n[settings]\nidle_timeout = 1\n", []string{
 		`FILE:1: port: got an unknown key, want one of alert, backup, cluster, instances, registry, routing, service, settings, traces (put it below [settings] for the port of ten itself, or below [service.NAME] for a program that needs a fixed port)`,
-		`FILE:6: settings.idle_timeout: got an unknown key (did you mean service.NAME.idle_timeout?), want a key such as tls_names, tls_port or access_log`,
+		`FILE:6: settings.idle_timeout: got an unknown key (did you mean service.NAME.idle_timeout?), want a key such as dns_port, tls_names or tls_port`,
 	}},
 	{"unclosed text", "[service.a]\ncommand = \"app\n", []string{
 		`FILE:2: got basic strings cannot have new lines, want a TOML file (close the text with ")`,
