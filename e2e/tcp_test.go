@@ -163,7 +163,7 @@ func TestListen(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := startTen(t, fmt.Sprintf("[settings]\naccess_log = %q\n", log)+appConfig(fmt.Sprintf("isolation = \"process\"\nlisten = %d\nstop_timeout = \"10m\"", port), `APP_ECHO = "1"`))
+	s := startTen(t, fmt.Sprintf("[settings]\nmetrics_public = true\naccess_log = %q\n", log)+appConfig(fmt.Sprintf("isolation = \"process\"\nlisten = %d\nstop_timeout = \"10m\"", port), `APP_ECHO = "1"`))
 	if out, _, code := s.exec("health"); code == 0 || !strings.Contains(out, "port closed") || !strings.Contains(out, "is in use by") {
 		t.Errorf("ten health: exit %d, %s", code, out)
 	}
@@ -193,6 +193,7 @@ func TestListen(t *testing.T) {
 	if e := s.echo(port); e.pid == pooled.pid {
 		t.Errorf("the same program after a restart: %d", e.pid)
 	}
+	s.want("localhost", "/metrics", `tenement_tcp_connections_total{service="app"} 2`)
 	until(t, patience, func() error {
 		if text, _ := os.ReadFile(log); !bytes.Contains(text, []byte("CONNECT")) {
 			return fmt.Errorf("the access log has %q", text)

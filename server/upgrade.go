@@ -112,7 +112,7 @@ func (s *server) holdRequests(ctx context.Context) {
 	// Requests still flow during the first wait, so that one slow program does not hold up the others.
 	_ = within.Limit(ctx, wakesWait, s.node.AwaitWakes)
 	s.eachRelay(func(d *door) { d.relay.hold() })
-	s.node.HandOver()
+	s.node.HandOver() //nolint:contextcheck // it waits for a quarter of a second at most
 	// The second wait is for the wakes that began meanwhile.
 	if err := within.Limit(ctx, wakesWaitHeld, s.node.AwaitWakes); err != nil {
 		s.opts.Logger.Warn("requests still wait for programs to start, their clients have to retry", "error", err)

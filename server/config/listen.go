@@ -8,7 +8,7 @@ import (
 // checkListen refuses a listen port that ten itself or another service of the file has.
 func (l *loader) checkListen() {
 	c := l.cfg
-	own := []int{c.Port, c.TLSPort, c.DNSPort, c.Cluster.PeerPort, c.Cluster.GossipPort}
+	own := []int{c.Port, c.TLSPort, c.DNSPort, c.DNSPort, c.Cluster.PeerPort, c.Cluster.GossipPort}
 	first := make(map[int]string)
 	for _, s := range c.Services {
 		key, got := []string{"service", s.Name, "listen"}, strconv.Itoa(s.Listen)
