@@ -19,6 +19,8 @@ import (
 )
 
 const namesConfig = `
+[settings]
+metrics_public = true
 [service.shop]
 command = %[1]q
 network = "private"
@@ -57,8 +59,9 @@ func TestNames(t *testing.T) {
 	one.waitState("db:alice", api.StateAsleep)
 	one.want(aliceShop, "/query?address=db:5432", "alice ")
 	one.want(aliceShop, "/query?address=cache:6379", "main ")
+	pid := two.startedPID("spawn", "db:alice")
 	one.checkHTTPCalls()
-	one.waitState("db:alice", api.StateAsleep) // although the shop keeps its HTTP connection
+	waitGone(t, pid) // although the shop keeps its HTTP connection
 	one.checkRefusals()
 	one.checkDNSPort()
 
@@ -85,6 +88,7 @@ func TestNames(t *testing.T) {
 		}
 		return nil
 	})
+	one.interrupt() // while the other machine still answers
 }
 
 func (s *ten) killSuccessor() {
@@ -142,6 +146,12 @@ func (s *ten) checkRefusals() {
 		}
 		return nil
 	})
+	_, metrics, _ := s.try("GET", "localhost", "/metrics", "")
+	for _, series := range []string{`calls_total{protocol="tcp"} 2`, `calls_total{protocol="http"} 6`, `calls_refused_total{reason="not_allowed"} 2`} {
+		if !strings.Contains(metrics, "tenement_"+series+"\n") {
+			s.t.Errorf("the metrics lack %s", series)
+		}
+	}
 	if _, ok := s.instances()["db:nobody"]; ok {
 		s.t.Error("a call has created an instance")
 	}
