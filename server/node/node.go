@@ -396,7 +396,7 @@ func (n *Node) openHTTP(_ context.Context, opts Config) (err error) {
 		History: allHistory{n}, Rollouts: rolloutTarget{n}, Backups: n.backups, Replicas: n.replicas, Certificates: n.certificates, Tickets: n.api,
 		Node: member{n, n.consensus}, Runtime: here, Storage: here, Moves: n.mover, Lister: here, Logs: n.logs, Founder: n.peers.Founding, Provider: provider, Metrics: metrics.Exporter,
 		Proxy: http.HandlerFunc(n.proxy.ServePeer), Logger: n.log, Commands: here, Runs: n.runner, Meter: meter{n}, Store: n.bundles,
-		Usage: n.usage.meter, PortProblems: n.portProblems,
+		Usage: n.usage.meter, Ports: servicePorts{n},
 	}
 	n.peers.Port.SetHandler(peering.Handler(n.calls.Here))
 	return nil

@@ -127,22 +127,25 @@ func (n *Node) cutLostStreams(ctx context.Context) {
 	}
 }
 
-// portProblems returns the ports of services that are not open here.
-func (n *Node) portProblems() []api.Health {
+// servicePorts implements peering.Ports.
+type servicePorts struct{ *Node }
+
+// PortProblems returns the ports of services that are not open here.
+func (n servicePorts) PortProblems() []api.Health {
 	if ports := n.tcp.ports.Load(); ports != nil {
 		return ports.Problems(peers.NodeName(n.cfg))
 	}
 	return nil
 }
 
-// clusterPortProblems is portProblems of all servers that answer in time.
+// clusterPortProblems is [servicePorts.PortProblems] of all servers that answer in time.
 func (n *Node) clusterPortProblems(ctx context.Context) []api.Health {
 	if ports := n.tcp.ports.Load(); ports == nil || !ports.Any() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusWait)
 	defer cancel()
-	all := n.portProblems()
+	all := servicePorts{n}.PortProblems()
 	for _, answer := range peering.PortProblems.Gather(ctx, n.calls, peering.Empty{}) {
 		all = append(all, answer...)
 	}

@@ -35,8 +35,7 @@ type Config struct {
 	Backups  Backups
 
 	Certificates Certificates
-	// PortProblems returns the ports of services that are not open; nil if there are none.
-	PortProblems func() []api.Health
+	Ports        Ports // may be nil
 	// Proxy gets the visitors' requests that other nodes pass on; see [proxy.Proxy.ServePeer].
 	Proxy  http.Handler
 	Logger *slog.Logger
