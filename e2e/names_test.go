@@ -88,6 +88,7 @@ func TestNames(t *testing.T) {
 		}
 		return nil
 	})
+	one.client.CloseIdleConnections()
 	one.interrupt() // while the other machine still answers
 }
 
