@@ -92,6 +92,9 @@ func (a *Among) shares(t *Target) bool {
 	if inst.Fleet != "" {
 		return true
 	}
+	if inst.ID != sharedID && a.called.hasOtherThan(t) { // then its instances may be tenants'
+		return false
+	}
 	namesake, ok := a.sibling.Target(inst.ID)
 	if !ok {
 		return true
@@ -99,6 +102,15 @@ func (a *Among) shares(t *Target) bool {
 	// Any visitor can make an instance with a request. That must not cut the tenants off from cache:main.
 	tenant := namesake.instance.Load()
 	return inst.ID == sharedID && a.sibling != a.called && tenant != nil && tenant.Source == api.SourceRequest
+}
+
+func (s *Service) hasOtherThan(only *Target) bool {
+	for t := range s.instances.Load().all() {
+		if t != only && t.listed() != nil {
+			return true
+		}
+	}
+	return false
 }
 
 func mayBeShared(spec *api.Service, inst *api.Instance) bool {

@@ -125,10 +125,25 @@ func TestReachFollowsChanges(t *testing.T) {
 	putCalled(r, "cache:spare", api.SourceAPI, 25)
 	check("at first", map[string]int{"main": 100})
 	putCalled(r, "cache:spare", api.SourceFile, 25)
-	check("the file declares another", map[string]int{"main": 80, "spare": 20})
+	check("the file declares another, which may be a tenant's", map[string]int{"main": 100})
 	putCalled(r, "shop:main", api.SourceRequest, 100)
 	putCalled(r, "shop:spare", api.SourceRequest, 100)
 	check("visitors have made namesakes", map[string]int{"main": 100})
 	putCalled(r, "shop:main", api.SourceAPI, 100)
 	check("main is a tenant", nil)
+}
+
+func TestTenantWithoutItsAppIsNotShared(t *testing.T) {
+	r := callsRouter(t)
+	r.PutService(&api.Service{Name: "mail", Source: api.SourceFile, SourceNode: "n1"})
+	putCalled(r, "mail:first", api.SourceFile, 100)
+	if got, err := reached(r, "shop:alice", "mail"); got["first"] != 100 {
+		t.Errorf("a service's only instance: got %v, %v", got, err)
+	}
+	putCalled(r, "mail:bob", api.SourceAPI, 0)
+	for _, to := range []string{"mail", "mail:first"} {
+		if got, err := reached(r, "shop:alice", to); !errors.Is(err, route.ErrRefused) {
+			t.Errorf("%s, one of several: got %v, %v", to, got, err)
+		}
+	}
 }
