@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -182,7 +184,7 @@ func (a *Agent) appOf(ctx context.Context, ref api.Ref, svc *api.Service, rec *r
 	}
 	img, err := a.images.open(dir, rec.Bundle)
 	if err == nil {
-		rec.StopSignal = int(image.Signal(img.StopSignal))
+		rec.StopSignal = int(cmp.Or(image.Signal(img.StopSignal), syscall.SIGTERM))
 	}
 	return app{image: img}, err
 }

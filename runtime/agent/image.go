@@ -98,6 +98,9 @@ func (a *Agent) seedImage(svc *api.Service, p place, spec *driver.Spec) (err err
 	if spec.Image.Volumes, err = img.VolumesOf(svc, spec.Dir, spec.Mounts); err != nil || p.beside != nil {
 		return err
 	}
+	if err := img.CheckVolumes(spec.Image.Volumes); err != nil {
+		return err
+	}
 	own, _ := filepath.Rel(a.cfg.DataDir, p.dataDir) // it was joined from that
 	data, err := a.data.OpenRoot(own)
 	if err != nil {

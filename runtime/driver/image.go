@@ -28,6 +28,6 @@ type User struct {
 
 // Signaler is implemented by a Process that can be asked to end by another signal than SIGTERM.
 type Signaler interface {
-	// Signal is Terminate with that signal.
+	// Signal is Terminate with that signal. A shell that would die of it waits for its children first.
 	Signal(syscall.Signal) error
 }

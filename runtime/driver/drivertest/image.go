@@ -3,6 +3,7 @@
 package drivertest
 
 import (
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -115,6 +116,45 @@ func (s suite) imageLayer(t *testing.T) {
 	}
 }
 
+// imageLayerReplaced has a layer that a command of the instance has exchanged during the start.
+func (s suite) imageLayerReplaced(t *testing.T) {
+	d, spec := s.imageSpec(t)
+	spec.Start, spec.Image.Layer = newStart(), spec.Data+"/layer"
+	node := filepath.Dir(spec.Root) + "/node"
+	for _, replace := range []func() error{
+		func() error { return os.Symlink(node, spec.Image.Layer+"/upper") },
+		func() error {
+			return errors.Join(os.Remove(spec.Image.Layer+"/upper"), os.Chown(spec.Image.Layer, imageUser, imageUser))
+		},
+	} {
+		if err := replace(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := d.Start(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "taken its place") {
+			t.Errorf("got %v, want a refusal", err)
+		}
+	}
+}
+
+// imageBelowShell has a program whose shell would end, and take it along, before it has finished.
+func (s suite) imageBelowShell(t *testing.T) {
+	d, spec := s.imageSpec(t)
+	if d.Name() != api.IsolationNamespace {
+		t.Skip("skipped: at this level only the first process gets the signal")
+	}
+	p := s.script(t, d, spec, `sh -c 'trap "sleep 0.2; echo finished; exit" TERM; echo ready; while :; do sleep 0.05; done' 2>/dev/null; echo went on`)
+	if line, err := p.out.ReadString('\n'); line != "ready\n" {
+		t.Fatalf("the program printed %q, %v", line, err)
+	}
+	if err := p.Process.(driver.Signaler).Signal(syscall.SIGTERM); err != nil {
+		t.Fatal(err)
+	}
+	if rest, err := io.ReadAll(p.out); string(rest) != "finished\n" {
+		t.Errorf("after the signal it printed %q, %v", rest, err)
+	}
+	<-p.Done()
+}
+
 func (s suite) imageBeside(t *testing.T) {
 	d, spec := s.imageSpec(t)
 	program := s.script(t, d, spec, `trap 'echo quit; exit 0' QUIT; echo shared >/run/pid; echo ready; while :; do sleep 0.05; done 2>/dev/null`)
@@ -173,11 +213,13 @@ func (s suite) imageLinks(t *testing.T) {
 
 func (s suite) imageErrors(t *testing.T) {
 	d, spec := s.imageSpec(t)
-	if err := os.WriteFile(spec.Root+"/srv/dos", []byte("#!/bin/sh\r\n"), 0o700); err != nil { //nolint:gosec // a program
-		t.Fatal(err)
+	for name, text := range map[string]string{"dos": "#!/bin/sh\r\n", "bom": "\ufeff#!/bin/sh\n"} {
+		if err := os.WriteFile(spec.Root+"/srv/"+name, []byte(text), 0o700); err != nil { //nolint:gosec // a program
+			t.Fatal(err)
+		}
 	}
 	for path, want := range map[string]string{
-		"nowhere": `execute "nowhere": the image has no such program in PATH=/usr/bin:/bin`, "./dos": "Windows line endings", "/srv/key": "not executable",
+		"nowhere": `execute "nowhere": the image has no such program in PATH=/usr/bin:/bin`, "./dos": "Windows line endings", "./bom": "byte order mark", "/srv/key": "not executable",
 	} {
 		spec.Start, spec.Path = newStart(), path
 		if _, err := d.Start(t.Context(), spec); err == nil || !strings.Contains(err.Error(), want) {

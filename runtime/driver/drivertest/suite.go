@@ -66,6 +66,8 @@ func Run(t *testing.T, cfg Config) {
 		{"image root", s.imageRoot, true},
 		{"image user", s.imageUser, true},
 		{"image layer", s.imageLayer, true},
+		{"image layer replaced", s.imageLayerReplaced, true},
+		{"image below a shell", s.imageBelowShell, true},
 		{"image beside", s.imageBeside, true},
 		{"image links", s.imageLinks, true},
 		{"images at once", s.imagesAtOnce, true},

@@ -29,8 +29,9 @@ type process struct {
 	exit    driver.Exit   // set before done is closed
 	done    chan struct{} // see driver.Process
 	release sync.Once
-	leave   chan struct{} // closed by Release
-	left    chan struct{} // closed when watch has returned
+	leave   chan struct{}  // closed by Release
+	left    chan struct{}  // closed when watch has returned
+	asking  sync.WaitGroup // see Signal
 }
 
 // watched wraps the pidfd, which it takes over, and watches the process.
@@ -61,10 +62,22 @@ func (p *process) Done() <-chan struct{} { return p.done }
 func (p *process) Exit() driver.Exit { return p.exit }
 
 // Terminate implements driver.Process.
-func (p *process) Terminate() error { return p.Signal(unix.SIGTERM) }
+func (p *process) Terminate() error { return p.ask(unix.SIGTERM) }
 
-// Signal implements driver.Signaler. A stopped process is continued, so that it can act on the signal.
+// Signal implements driver.Signaler.
 func (p *process) Signal(sig syscall.Signal) error {
+	if p.cfg.Target == nil && sig != unix.SIGKILL {
+		if shells := waitingShells(p.handle.PID, sig); len(shells) > 0 {
+			err := p.signal(unix.SIGCONT)
+			p.asking.Go(func() { p.signalBelow(shells, sig) })
+			return err
+		}
+	}
+	return p.ask(sig)
+}
+
+// ask signals the program. A stopped process is continued, so that it can act on the signal.
+func (p *process) ask(sig syscall.Signal) error {
 	if p.cfg.Target != nil {
 		if done, err := p.signalTarget(sig); done {
 			return err
@@ -76,7 +89,7 @@ func (p *process) Signal(sig syscall.Signal) error {
 	return p.signal(unix.SIGCONT)
 }
 
-// signalTarget is Signal for the one process that Config.Target finds, if it does.
+// signalTarget is ask for the one process that Config.Target finds, if it does.
 func (p *process) signalTarget(first syscall.Signal) (done bool, err error) {
 	pid := p.cfg.Target(p.handle.PID)
 	if pid == 0 {
@@ -110,6 +123,7 @@ func (p *process) Release() {
 		p.pidfd.Close() //nolint:errcheck,gosec // closed already when it has ended
 	})
 	<-p.left
+	p.asking.Wait()
 }
 
 // watch waits for the leader's end, ends the rest of its group, and tells.

@@ -5,6 +5,7 @@ package launch
 import (
 	"bufio"
 	"debug/elf"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -64,6 +65,8 @@ func explainExec(path string, errno syscall.Errno) error {
 		return fmt.Errorf("%w: the file is not executable (mode %#o)", errno, info.Mode().Perm())
 	case errno == syscall.EACCES:
 		return fmt.Errorf("%w: check the permissions of the file and its directories, and for a noexec mount", errno)
+	case errno == syscall.ENOEXEC && hasByteOrderMark(path):
+		return fmt.Errorf("%w: a byte order mark stands before its #! line: save it as plain UTF-8", errno)
 	case errno == syscall.ENOEXEC:
 		return fmt.Errorf("%w: neither a program for this machine nor a script with a #! line", errno)
 	}
@@ -98,14 +101,27 @@ func InterpreterOf(path string) string {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return ""
 	}
-	program, err := elf.NewFile(f)
-	if err != nil {
+	return loaderOf(f)
+}
+
+// loaderOf returns the interpreter of a 64-bit ELF file. Package elf would also read the sections, and a
+// hostile file can make those gigabytes.
+func loaderOf(f io.ReaderAt) string {
+	const mostSegments, mostPath = 64, 4096
+	read := func(at uint64, into any) bool {
+		return at < 1<<40 && binary.Read(io.NewSectionReader(f, int64(at), mostPath), binary.NativeEndian, into) == nil
+	}
+	var head elf.Header64
+	if !read(0, &head) || string(head.Ident[:4]) != elf.ELFMAG || elf.Class(head.Ident[elf.EI_CLASS]) != elf.ELFCLASS64 {
 		return ""
 	}
-	for _, p := range program.Progs {
-		if p.Type == elf.PT_INTERP && p.Filesz < 4096 {
-			name, err := io.ReadAll(p.Open())
-			if err == nil {
+	segments := make([]elf.Prog64, min(head.Phnum, mostSegments))
+	if !read(head.Phoff, segments) {
+		return ""
+	}
+	for _, p := range segments {
+		if elf.ProgType(p.Type) == elf.PT_INTERP && p.Filesz < mostPath {
+			if name := make([]byte, p.Filesz); read(p.Off, name) {
 				return strings.TrimRight(string(name), "\x00")
 			}
 		}
@@ -124,4 +140,15 @@ func openProgram(path string) (*os.File, error) {
 		return nil, errors.Join(syscall.EACCES, f.Close())
 	}
 	return f, nil
+}
+
+func hasByteOrderMark(path string) bool {
+	f, err := openProgram(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close() //nolint:errcheck // only read from
+	head := make([]byte, 4)
+	_, _ = io.ReadFull(f, head) // a shorter file has none
+	return string(head) == "\xef\xbb\xbf#" || string(head) == "\xff\xfe#\x00"
 }

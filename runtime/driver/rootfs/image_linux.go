@@ -3,6 +3,7 @@
 package rootfs
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -262,13 +263,36 @@ func (a *assembly) mountOverlay() error {
 		return err
 	}
 	const upper, work = benchLayer + "/upper", benchLayer + "/work"
-	//nolint:gosec // the upper directory is the program's /
-	if err := errors.Join(os.MkdirAll(upper, 0o755), os.MkdirAll(work, 0o700), os.Lchown(upper, a.spec.UID, a.spec.GID)); err != nil {
+	if err := cmp.Or(checkRoots(benchLayer), ownDir(upper, a.spec.UID), ownDir(work, 0)); err != nil {
 		return fmt.Errorf("prepare writable layer: %w", err)
 	}
 	// With an index, the kernel would refuse a layer that a command of the last run still has.
 	options := "index=off,lowerdir=" + benchLower + ",upperdir=" + upper + ",workdir=" + work
 	return lacks(launch.Do(launch.Mount("mount overlay", "overlay", benchRoot, "overlay", unix.MS_NOSUID|unix.MS_NODEV, options)), "overlayfs of Linux 5.19 or later")
+}
+
+// checkRoots fails for a directory that somebody but root may change. A program can put its own in the
+// place of its layer.
+func checkRoots(dir string) error {
+	var st unix.Stat_t
+	if err := unix.Lstat(dir, &st); err != nil || st.Uid != 0 || st.Mode&0o022 != 0 {
+		return errReplaced
+	}
+	return nil
+}
+
+var errReplaced = errors.New("something else has taken its place")
+
+// ownDir makes a directory of a user in one of root's, unless it is there. It follows no link.
+func ownDir(dir string, uid int) error {
+	if err := os.Mkdir(dir, 0o755); err == nil { //nolint:gosec // the program's /
+		return os.Lchown(dir, uid, uid)
+	}
+	info, err := os.Lstat(dir)
+	if err == nil && !info.IsDir() {
+		return errReplaced
+	}
+	return err
 }
 
 // cloneMount returns a detached copy of the mounts at a path. An empty path is dir itself.

@@ -33,6 +33,8 @@ func (img *Image) Seed(ctx context.Context, data *os.Root, volume string, file b
 		return seed.MakeDirs(data, name, uid)
 	case err != nil:
 		return err
+	case source == ".":
+		return errors.New("it is a link to the image's root")
 	}
 	from, err := os.OpenRoot(img.Root)
 	if err != nil {
@@ -40,6 +42,24 @@ func (img *Image) Seed(ctx context.Context, data *os.Root, volume string, file b
 	}
 	defer from.Close() //nolint:errcheck // only read
 	return seed.Copy(ctx, from, source, data, name, uid)
+}
+
+// CheckVolumes fails if links make two volumes the same files. Each would get a copy of them.
+func (img *Image) CheckVolumes(volumes []string) error {
+	sources := make([]string, len(volumes))
+	for i, v := range volumes {
+		source, err := img.resolve(v)
+		if err != nil {
+			continue // the image has nothing there
+		}
+		sources[i] = "/" + source
+		for k, other := range sources[:i] {
+			if driver.Contains(other, sources[i]) || other != "" && driver.Contains(sources[i], other) {
+				return fmt.Errorf("the volumes %s and %s are the same files, by a link in the image", volumes[k], v)
+			}
+		}
+	}
+	return nil
 }
 
 // resolve returns a path of the image without links, relative to its root.

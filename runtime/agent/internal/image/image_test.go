@@ -50,6 +50,9 @@ func TestUser(t *testing.T) {
 		"gosu":               {script: `  exec gosu db "$0" "$@"`, want: db},
 		"setpriv":            {config: bundle.Image{User: "root"}, script: `exec setpriv --reuid=db --regid=db`, want: db},
 		"from a variable":    {config: bundle.Image{Env: []string{"AS=db"}}, script: `exec su-exec "${AS}:db" x`, want: db},
+		"runuser if root":    {script: `[ "$(id -u)" = 0 ] && exec runuser -u db -- "$0"`, want: db},
+		"su in any case":     {config: bundle.Image{Owner: 999}, script: `exec su -s /bin/sh db -c x`, want: root},
+		"many variables":     {config: bundle.Image{Env: []string{"A=" + strings.Repeat("x", 1<<20)}}, script: "gosu " + strings.Repeat("$A", 100_000), want: root},
 		"in a comment":       {script: `# gosu db`, want: root},
 		"owner of a volume":  {config: bundle.Image{Owner: 999}, want: db},
 		"the service's word": {script: "gosu db x", service: "root", want: root},
@@ -120,6 +123,26 @@ func TestSeed(t *testing.T) {
 		if err := data.WriteFile("data/first", []byte("changed"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestSeedRefusesTheWholeImage(t *testing.T) {
+	img := imageOf(t, bundle.Image{}, map[string]string{"big/file": "x"})
+	if err := os.Symlink("/", img.Root+"/data"); err != nil {
+		t.Fatal(err)
+	}
+	if err := img.Seed(t.Context(), openData(t), "/data", false, 0); err == nil {
+		t.Error("a volume that is a link to / was filled")
+	}
+}
+
+func TestVolumesThatAreOne(t *testing.T) {
+	img := imageOf(t, bundle.Image{}, map[string]string{"big/sub/file": "x", "other/file": "x"})
+	if err := os.Symlink("/big/sub", img.Root+"/again"); err != nil {
+		t.Fatal(err)
+	}
+	if img.CheckVolumes([]string{"/again", "/missing", "/other"}) != nil || img.CheckVolumes([]string{"/again", "/big"}) == nil {
+		t.Error("only volumes that share files are refused")
 	}
 }
 

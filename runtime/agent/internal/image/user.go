@@ -21,10 +21,23 @@ import (
 // mostScriptBytes bounds what is read of an entrypoint.
 const mostScriptBytes = 256 << 10
 
-// drop matches a command by which a script goes on as another user. Its group is that user.
-var drop = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`(?m)^[^#\n]*?(?:\b(?:gosu|su-exec|setuidgid) +|--reuid[= ]|--userspec[= ])["']?([\w$.{}-]+)`)
-})
+func pattern(text string) func() *regexp.Regexp {
+	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(text) })
+}
+
+const (
+	inCode   = `(?m)^[^#\n]*?`
+	userWord = `["']?(\$?\{?\w[\w.-]{0,63}\}?)` // a name, or one variable
+)
+
+var (
+	// drop matches a command by which a script goes on as another user. Its group is that user.
+	drop = pattern(inCode + `(?:\b(?:gosu|su-exec|setuidgid) +|--reuid[= ]|--userspec[= ])` + userWord)
+	// dropAsRoot is the same for the commands that only root may give.
+	dropAsRoot = pattern(inCode + `(?:^|[\s;(&|])(?:su|runuser)(?: +(?:-[lmpu]?|-s +\S+))* +` + userWord)
+	// asksWho matches a script that looks whether it is root.
+	asksWho = pattern(`\bid -u\b|\$\{?E?UID\b|\bwhoami\b`)
+)
 
 func (img *Image) readUsers() {
 	img.passwd, _ = driver.ReadIn(img.Root, "/etc/passwd", driver.MostUserBytes) // an image may have none
@@ -32,14 +45,28 @@ func (img *Image) readUsers() {
 	env := img.Variables()
 	words := slices.Concat(img.Entrypoint, img.Cmd)
 	for _, word := range words[:min(len(words), 4)] { // the script may follow an init or a shell
-		for _, m := range drop().FindAllStringSubmatch(img.script(word, env["PATH"]), 8) {
-			name := os.Expand(m[1], func(v string) string { return env[v] })
-			if u, err := img.lookUp(name); err == nil && u.UID != 0 {
-				img.dropsTo = name
-				return
+		script := img.script(word, env["PATH"])
+		if img.dropsTo = img.named(drop(), script, env); img.dropsTo != "" {
+			return
+		}
+		if img.dropsTo = img.named(dropAsRoot(), script, env); img.dropsTo != "" {
+			if !asksWho().MatchString(script) {
+				img.dropsTo = "root"
 			}
+			return
 		}
 	}
+}
+
+// named returns the first user of the image but root whom a command of a script names.
+func (img *Image) named(command *regexp.Regexp, script string, env map[string]string) string {
+	for _, m := range command.FindAllStringSubmatch(script, 8) {
+		name := os.Expand(m[1], func(v string) string { return env[v] })
+		if u, err := img.lookUp(name); err == nil && u.UID != 0 {
+			return name
+		}
+	}
+	return ""
 }
 
 // script returns the text of the script that a word names; "" for none.
