@@ -261,6 +261,17 @@ func BenchmarkWakeFromBundle(b *testing.B) {
 	}
 }
 
+// The leader moves an instance away from a node that reports Unable.
+func TestImageOfAnotherArchitecture(t *testing.T) {
+	n := newDeployNode(t, api.IsolationNamespace)
+	svc := n.version(1, func(s *api.Service) { s.Image, s.Built, s.Bundle, s.Migrate = "shop:1", s.Bundle, "", "" })
+	n.must(os.MkdirAll(n.path(".ten", svc.Built, "mips"), 0o755))
+	n.promote(svc)
+	if o := n.reaches(api.StateFailed, 1, "the architecture of this server"); !o.Unable || o.Restarts != 0 {
+		t.Errorf("got %+v, want that this node is unable, at the first try", o)
+	}
+}
+
 func TestFetchOfBundle(t *testing.T) {
 	n := newDeployNode(t, api.IsolationProcess)
 	n.promote(n.version(1, func(s *api.Service) { s.Build = "make" }))

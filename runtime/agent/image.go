@@ -16,6 +16,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/contents"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/image"
+	"github.com/tenement-fleet/tenement/runtime/bundle"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/storage"
 )
@@ -36,6 +37,9 @@ func (c *images) open(dir, digest string) (*image.Image, error) {
 		return img, nil
 	}
 	img, err := image.Open(dir, digest)
+	if errors.Is(err, bundle.ErrArchitecture) {
+		return nil, fmt.Errorf("%w: deploy the image again, built for this architecture too", err)
+	}
 	if err != nil {
 		return nil, err
 	}

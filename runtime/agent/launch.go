@@ -13,6 +13,7 @@ import (
 
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
+	"github.com/tenement-fleet/tenement/runtime/bundle"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/limits"
 	"github.com/tenement-fleet/tenement/runtime/network"
@@ -138,7 +139,7 @@ func (s *supervisor) onLaunched(r launchResult) {
 		s.exitCode, s.startsEmpty = nil, false
 		s.refreshView()
 		s.handle(onStarted, "")
-	case errors.Is(r.err, driver.ErrUnsupported):
+	case errors.Is(r.err, driver.ErrUnsupported), errors.Is(r.err, bundle.ErrArchitecture):
 		s.handle(onStartRefused, detail)
 	default:
 		s.handle(onStartFailed, detail)
