@@ -47,6 +47,7 @@ type Run struct {
 	Job      string   `json:"job,omitempty"`      // for RunJob
 	Command  []string `json:"command,omitempty"`  // for RunCommand
 	Revision uint64   `json:"revision,omitempty"` // for RunBuild
+	Pulls    bool     `json:"pulls,omitempty"`    // a RunBuild that pulls an image
 	Timeout  Duration `json:"timeout"`
 	// Due is the time of the schedule that it belongs to; zero for a run by hand.
 	Due time.Time `json:"due,omitzero"`
@@ -68,6 +69,14 @@ type Run struct {
 
 // Ref returns the name of the run's instance. The id is empty if it has none.
 func (r *Run) Ref() Ref { return Ref{Service: r.Service, ID: r.Instance} }
+
+// Noun returns what people call the run: its kind, or "pull".
+func (r *Run) Noun() string {
+	if r.Pulls {
+		return "pull"
+	}
+	return string(r.Kind)
+}
 
 // Target returns "service:id", or the service alone for a run without an instance.
 func (r *Run) Target() string { return strings.TrimSuffix(r.Ref().String(), ":") }

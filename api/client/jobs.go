@@ -118,7 +118,7 @@ func copyBuild(w io.Writer, part *api.RunOutput) (err error) {
 		}
 	}
 	if part.Done && part.Run.State == api.RunLost {
-		_, err = fmt.Fprintf(w, "[ten: this build is lost: %s]\n", part.Run.Reason)
+		_, err = fmt.Fprintf(w, "[ten: this %s is lost: %s]\n", part.Run.Noun(), part.Run.Reason)
 	}
 	return err
 }

@@ -203,7 +203,7 @@ func (d *deployment) showOwnBuild(ctx context.Context, c *client.Client, ref api
 			runs, err := c.Runs(ctx, api.RunQuery{Service: ref.Service, Kind: api.RunBuild})
 			i := slices.IndexFunc(runs, func(r *api.Run) bool { return r.Revision > before })
 			if i >= 0 {
-				d.showBuild(ctx, c, "build", ref.Service, runs[i].Revision)
+				d.showBuild(ctx, c, runs[i].Noun(), ref.Service, runs[i].Revision)
 			}
 			return last || i >= 0, err
 		})

@@ -80,7 +80,7 @@ func runStyle(state string) string {
 func (a *app) jobHistoryCommand() *cobra.Command {
 	var q api.RunQuery
 	cmd := &cobra.Command{
-		Use: "history [SERVICE[:ID]]", Short: "List the runs of jobs, commands and builds", Args: between(0, 1),
+		Use: "history [SERVICE[:ID]]", Short: "List the runs of jobs, commands, builds and pulls", Args: between(0, 1),
 		Example:           "  ten jobs history notes:alice\n  ten jobs history notes --job report --failed",
 		ValidArgsFunction: complete(1, a.serviceNames, a.instanceNames),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -118,7 +118,7 @@ func (a *app) runTable(all []*api.Run) *table {
 	for _, r := range all {
 		what, code, took, reason := cmp.Or(r.Job, fit(strings.Join(r.Command, " "), 40)), "-", "-", r.Reason
 		if r.Kind == api.RunBuild {
-			what = fmt.Sprintf("build of revision %d", r.Revision)
+			what = fmt.Sprintf("%s of revision %d", r.Noun(), r.Revision)
 		}
 		if r.ExitCode != nil {
 			code = strconv.Itoa(*r.ExitCode)

@@ -49,6 +49,7 @@ func TestImagesFromTheCommandLine(t *testing.T) {
 	prints("registry set "+r.Host+" --plain-http", "settings") // and the password stays
 	prints(deploy, "is promoted")
 	prints(deploy, "is unchanged")
+	prints("jobs history", "pull of revision")
 	prints("registry logout "+r.Host, "removed")
 	prints("registry list", "plain HTTP")
 	w.says(t, "registry logout "+r.Host, exitNotFound, "no login")

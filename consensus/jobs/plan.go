@@ -56,7 +56,8 @@ func Plan(v *state.View, now time.Time, away map[string]time.Time) *state.PlanRu
 	for s := range v.Unbuilt() {
 		if !building[s.Name] {
 			building[s.Name] = true
-			p.out.Builds = append(p.out.Builds, p.newRun(api.Run{Kind: api.RunBuild, Service: s.Name, Revision: s.Program(), Timeout: buildTimeout}))
+			build := api.Run{Kind: api.RunBuild, Service: s.Name, Revision: s.Program(), Pulls: s.Image != "", Timeout: buildTimeout}
+			p.out.Builds = append(p.out.Builds, p.newRun(build))
 		}
 	}
 	for s := range v.Services() {

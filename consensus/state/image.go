@@ -40,7 +40,9 @@ func (t *txn) checkKind(s *api.Service) error {
 func (c *Deploy) setImage(s *api.Service) error {
 	switch {
 	case s.Image == "" && c.Change.Image != "":
-		return api.Errorf(api.CodeConflict, "deploy an image to service %s: it runs a command without an image: declare it anew, with the key image", s.Name)
+		return api.Errorf(api.CodeConflict, "deploy an image to service %s: it runs a command without an image: "+
+			"set image = %q in place of its command where it is declared (tenement.toml, Terraform, 'ten service apply'), "+
+			"or deploy the image under a new service's name", s.Name, c.Change.Image)
 	case s.Image != "" && api.ValidDigest(c.Change.Bundle):
 		return api.Errorf(api.CodeConflict, "deploy a bundle to service %s: it runs an image: 'ten deploy %[1]s --image %s' pulls that anew", s.Name, s.Image)
 	}

@@ -203,7 +203,11 @@ func (t *txn) endBuild(name string, program uint64, built, failure string) {
 		done := *k
 		done.Built = built
 		d.revisions[slices.Index(d.revisions, k)] = &done
-		d.noteOf(k, api.HistoryBuilt, "bundle "+api.ShortDigest(built))
+		kind := api.HistoryBuilt
+		if k.Image != "" {
+			kind = api.HistoryPulled
+		}
+		d.noteOf(k, kind, "bundle "+api.ShortDigest(built))
 	}
 	d.store()
 }

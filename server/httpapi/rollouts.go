@@ -160,7 +160,7 @@ func (s *Server) awaitBuild(ctx context.Context, d Deployer, svc *api.Service) e
 		for _, e := range h.Entries {
 			switch {
 			case e.Revision != svc.Program():
-			case e.Kind == api.HistoryBuilt:
+			case e.Kind == api.HistoryBuilt, e.Kind == api.HistoryPulled:
 				return nil
 			case e.Kind == api.HistoryHalted:
 				return api.Errorf(api.CodeFailed, "%s", e.Text)
