@@ -97,6 +97,8 @@ type Service struct {
 	Port int `json:"port,omitempty"`
 	// Listen is a port on which every server accepts TCP connections for its instances; 0 for none.
 	Listen int `json:"listen,omitempty"`
+	// Internal takes away its default hosts. Internal names, Listen and routes still lead to its instances.
+	Internal bool `json:"internal,omitempty"`
 	// Allow says which instances may call its instances by their internal names; empty takes the default.
 	Allow []Callers `json:"allow,omitempty"`
 	// DeclaredWith is set by 'ten deploy'. It counts only while Allow is empty.

@@ -1,12 +1,16 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/tenement-fleet/tenement/api"
+	"github.com/tenement-fleet/tenement/api/client"
 	"github.com/tenement-fleet/tenement/internal/durable"
 	"github.com/tenement-fleet/tenement/server/install"
 )
@@ -31,7 +35,7 @@ file names.`,
 				return refused(cmd, errors.New("missing --domain"))
 			}
 			if front.Provider != "" {
-				front.Services = a.serviceNames(cmd.Context())
+				front.Services = a.publicServices(cmd.Context())
 			}
 			if !use && !unit {
 				return a.writeCaddyfile(cmd, front, output)
@@ -59,6 +63,15 @@ file names.`,
 	f.BoolVar(&unit, "systemd", false, "like --install, and also write a systemd unit for Caddy")
 	must(cmd.MarkFlagFilename("output"))
 	return cmd
+}
+
+// publicServices returns the names of the services that have default hosts.
+func (a *app) publicServices(ctx context.Context) []string {
+	list := func(c *client.Client, ctx context.Context) ([]*api.Service, error) {
+		all, err := c.Services(ctx)
+		return slices.DeleteFunc(all, func(s *api.Service) bool { return s.Internal }), err
+	}
+	return named(ctx, a, list, func(s *api.Service) string { return s.Name })
 }
 
 func (a *app) writeCaddyfile(cmd *cobra.Command, front install.Caddy, output string) error {

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/server/config"
 )
 
@@ -102,12 +103,18 @@ func hostsOf(cfg *config.Config) [][2]string {
 	}
 	for _, svc := range cfg.Services {
 		n := 0
+		address := func(host string) string {
+			if svc.Internal {
+				return host + "." + api.InternalDomain
+			}
+			return urlOf(cfg, host+"."+cfg.Domain, "/")
+		}
 		for _, ref := range cfg.Instances {
 			if ref.Service != svc.Name {
 				continue
 			}
 			if n++; n <= mostInstances {
-				out = append(out, [2]string{urlOf(cfg, ref.ID+"."+ref.Service+"."+cfg.Domain, "/"), ref.String()})
+				out = append(out, [2]string{address(ref.ID + "." + ref.Service), ref.String()})
 			}
 		}
 		if more := n - mostInstances; more > 0 {
@@ -115,8 +122,8 @@ func hostsOf(cfg *config.Config) [][2]string {
 		}
 		switch {
 		case n > 1:
-			out = append(out, [2]string{urlOf(cfg, svc.Name+"."+cfg.Domain, "/"), "all instances of " + svc.Name + ", by weight"})
-		case n == 0 && svc.SpawnOnRequest:
+			out = append(out, [2]string{address(svc.Name), "all instances of " + svc.Name + ", by weight"})
+		case n == 0 && svc.SpawnOnRequest && !svc.Internal:
 			out = append(out, [2]string{urlOf(cfg, "ID."+svc.Name+"."+cfg.Domain, "/"), "makes an instance of " + svc.Name})
 		}
 	}

@@ -190,6 +190,7 @@ func serviceTable(services []*api.Service) *table {
 		{title: "SOURCE", drop: 4},
 		{title: "REVISION", right: true, drop: 5},
 		{title: "NETWORK", drop: 3, optional: true},
+		{title: "INTERNAL", drop: 2, optional: true},
 		{title: "LISTEN", right: true, drop: 2, optional: true},
 		{title: "IMAGE", min: 16, optional: true},
 		{title: "COMMAND", min: 10, drop: 1},
@@ -204,6 +205,10 @@ func serviceTable(services []*api.Service) *table {
 		if name, digest, pinned := strings.Cut(image, api.DigestPrefix); pinned {
 			image = name + api.ShortDigest(api.DigestPrefix+digest)
 		}
+		internal := ""
+		if s.Internal {
+			internal = "yes"
+		}
 		if s.Listen != 0 {
 			listen = fmt.Sprint(s.Listen)
 		}
@@ -211,7 +216,7 @@ func serviceTable(services []*api.Service) *table {
 			rollout = s.Rollout.String()
 		}
 		t.rows = append(t.rows, []string{
-			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), listen, image, commandLine(s), rollout,
+			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), internal, listen, image, commandLine(s), rollout,
 		})
 	}
 	return t

@@ -108,7 +108,7 @@ func serviceNeeds(s *api.Service) int {
 		since(5, s.Port != 0 || len(s.Writable) > 0),
 		since(5, s.Metrics != ""),
 		since(5, s.Image != "" || s.User != "" || s.WritableRoot || s.StopSignal != "" || s.HealthCommand != ""),
-		since(5, s.Network == api.NetworkPrivate || s.Listen != 0 || len(s.Allow) > 0 || s.DeclaredWith != nil),
+		since(5, s.Network == api.NetworkPrivate || s.Listen != 0 || len(s.Allow) > 0 || s.DeclaredWith != nil || s.Internal),
 	)
 }
 

@@ -76,7 +76,8 @@ func NewInstanceURL() function.Function {
 		definition: function.Definition{
 			Summary: "The address of an instance or a service",
 			MarkdownDescription: "The address at which an instance is served, or a whole service: `instance_url(\"web:blue\", \"https://example.com\")` is " +
-				"`https://blue.web.example.com`, and `instance_url(\"web\", \"https://example.com\")` is `https://web.example.com`.",
+				"`https://blue.web.example.com`, and `instance_url(\"web\", \"https://example.com\")` is `https://web.example.com`. " +
+				"A service with `internal = true` has no such address.",
 			Parameters: []function.Parameter{
 				function.StringParameter{Name: "ref", MarkdownDescription: "`service:id`, or `service` for all of its instances by weight."},
 				function.StringParameter{Name: "base", MarkdownDescription: "The address of the cluster's domain, such as `https://example.com` or `http://localhost:8080`."},

@@ -195,7 +195,7 @@ func resourceSchema() schema.Schema {
 			"Taking `env` or a limit out of the configuration removes it.",
 		Attributes: map[string]schema.Attribute{
 			"service": managed.NameAttribute("The service that it is a copy of."),
-			"id":      managed.NameAttribute("Its id within the service: 1 to 63 of `a-z 0-9 _ -`. It is served at `ID.SERVICE.DOMAIN`."),
+			"id":      managed.NameAttribute("Its id within the service: 1 to 63 of `a-z 0-9 _ -`. It is served at `ID.SERVICE.DOMAIN`, unless the service is `internal`."),
 			"ref":     managed.RefAttribute(),
 			"desired": schema.StringAttribute{
 				Optional: true, Computed: true, Default: stringdefault.StaticString(string(api.DesiredRunning)),

@@ -28,6 +28,11 @@ func imageAttributes(all map[string]schema.Attribute) {
 	all["stop_signal"] = optional("The signal that asks the program to end, such as `SIGINT`. Left out: the image's, or `SIGTERM`.")
 	all["health_command"] = optional("A shell line whose exit code 0 means healthy, in place of `health`. `none` turns off the check of an image.")
 	all["listen"] = amount("A port on which every server accepts TCP connections for its instances. Left out: none.")
+	all["internal"] = schema.BoolAttribute{
+		Optional: true,
+		MarkdownDescription: "Whether it has no hosts below the cluster's domain. " +
+			"Internal names, `listen` and routes still reach it. Default `false`.",
+	}
 	all["allow"] = schema.ListAttribute{
 		Optional: true, ElementType: types.StringType, Validators: []validator.List{listvalidator.NoNullValues()},
 		MarkdownDescription: "The instances that may call it by its internal name, such as `shop:*`, `shop:alice` or `*:{id}`. " +
@@ -65,6 +70,7 @@ func (m *Spec) expandImage(s *api.Service) {
 	s.Image, s.User, s.WritableRoot = m.Image.ValueString(), m.User.ValueString(), m.WritableRoot.ValueBool()
 	s.StopSignal, s.HealthCommand = signalName(m.StopSignal.ValueString()), m.HealthCommand.ValueString()
 	s.Listen, s.Allow = managed.IntOr(m.Listen, 0), managed.Words[api.Callers](m.Allow)
+	s.Internal = m.Internal.ValueBool()
 	if s.Image != "" {
 		s.Network = managed.TextOr(m.Network, api.NetworkPrivate)
 		s.StartupTimeout = m.StartupTimeout.Duration(api.DefaultImageStartupTimeout)
@@ -82,6 +88,9 @@ func (m *Spec) flattenImage(s *api.Service) {
 	m.Image, m.User = managed.Text(m.Image, s.Image), managed.Text(m.User, s.User)
 	if s.WritableRoot || !m.WritableRoot.IsNull() {
 		m.WritableRoot = types.BoolValue(s.WritableRoot)
+	}
+	if s.Internal || !m.Internal.IsNull() {
+		m.Internal = types.BoolValue(s.Internal)
 	}
 	if m.StopSignal.IsUnknown() || signalName(m.StopSignal.ValueString()) != s.StopSignal {
 		m.StopSignal = managed.Text(m.StopSignal, s.StopSignal)

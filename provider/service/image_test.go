@@ -54,6 +54,7 @@ func TestImage(t *testing.T) {
 network = "host"
 startup_timeout = "10s"
 writable_root = false
+internal = false
 stop_signal = "int"
 health_command = "true"
 allow = ["shop:*"]`), api.Service{
@@ -61,7 +62,7 @@ allow = ["shop:*"]`), api.Service{
 			StopSignal: "SIGINT", HealthCommand: "true", Allow: []api.Callers{"shop:*"},
 		}),
 		step(service("web", `command = "true"`), api.Service{Command: "true"}),
-		step(with("args = [\"a\"]\nwritable_root = true")+`data "ten_service" "web" { name = ten_service.web.name }`,
-			api.Service{Image: image, Args: []string{"a"}, WritableRoot: true}),
+		step(with("args = [\"a\"]\nwritable_root = true\ninternal = true")+`data "ten_service" "web" { name = ten_service.web.name }`,
+			api.Service{Image: image, Args: []string{"a"}, WritableRoot: true, Internal: true}),
 	)...)
 }

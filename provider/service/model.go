@@ -74,6 +74,7 @@ type Spec struct {
 	StopSignal     types.String `tfsdk:"stop_signal"`
 	HealthCommand  types.String `tfsdk:"health_command"`
 	Listen         types.Int64  `tfsdk:"listen"`
+	Internal       types.Bool   `tfsdk:"internal"`
 	Allow          types.List   `tfsdk:"allow"`
 }
 

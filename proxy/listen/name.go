@@ -22,10 +22,10 @@ func (v *visitor) destination(name string) (to proxy.Destination, _ stream.Reaso
 	}
 	m := route.Match{Kind: route.Local}
 	if host, _ := route.ParseHost(name); name != "" && host.Name != r.Domain() {
-		m = r.Match(name, "/")
+		m = r.MatchListen(name)
 		// A client that has found the port by the DNS port sends that name. It stands for the public one.
 		if sub, ok := strings.CutSuffix(host.Name, "."+api.InternalDomain); ok && m.Kind == route.Unknown {
-			m = r.Match(sub+"."+r.Domain(), "/")
+			m = r.MatchListen(sub + "." + r.Domain())
 		}
 	}
 	to.Service = v.service

@@ -172,7 +172,13 @@ type Match struct {
 
 // Match finds where a request for a host and path goes. It never allocates for a
 // lower-case host without guarded paths.
-func (r *Router) Match(host, path string) Match {
+func (r *Router) Match(host, path string) Match { return r.match(host, path, false) }
+
+// MatchListen finds where a name leads on a listen port. Internal services have their names there.
+func (r *Router) MatchListen(name string) Match { return r.match(name, "/", true) }
+
+// match implements Match. With internal, the default hosts of internal services count.
+func (r *Router) match(host, path string, internal bool) Match {
 	h, err := ParseHost(host)
 	if err != nil {
 		return Match{}
@@ -201,9 +207,16 @@ func (r *Router) Match(host, path string) Match {
 	}
 	id, name, direct := strings.Cut(sub, ".")
 	if !direct {
-		return r.weighted(sub, path)
+		name = sub
 	}
-	return r.direct(name, id, path)
+	s, ok := r.Service(name)
+	switch {
+	case !ok || !internal && s.internal():
+		return Match{}
+	case direct:
+		return s.direct(id, path)
+	}
+	return s.weighted(path)
 }
 
 // Knows reports whether a host leads to something that exists, so that a certificate for it makes sense. An
@@ -277,15 +290,24 @@ func (r *Router) weighted(name, path string) Match {
 	if !ok {
 		return Match{}
 	}
+	return s.weighted(path)
+}
+
+// internal reports whether the service has no default hosts. One that was just deleted has none.
+func (s *Service) internal() bool {
+	spec := s.Spec()
+	return spec == nil || spec.Internal
+}
+
+func (s *Service) weighted(path string) Match {
 	if c := s.covers.Load(); c != nil {
 		return c.guard(Match{Kind: Weighted, Service: s}, path)
 	}
 	return Match{Kind: Weighted, Service: s}
 }
 
-func (r *Router) direct(name, id, path string) Match {
-	s, ok := r.Service(name)
-	if !ok || !api.ValidName(id) {
+func (s *Service) direct(id, path string) Match {
+	if !api.ValidName(id) {
 		return Match{}
 	}
 	t, _ := s.Target(id)

@@ -67,6 +67,9 @@ func (h *hosts) addDomain(v *state.View) {
 	}
 	h.add(rankDomain, time.Time{}, h.domain)
 	for s := range v.Services() {
+		if s.Internal && s.Listen == 0 { // a listen port ends TLS for the same names
+			continue
+		}
 		host := s.Name + "." + h.domain
 		h.add(rankNamed, time.Time{}, host)
 		if wildcards {

@@ -252,7 +252,7 @@ func TestEveryFieldHasAKey(t *testing.T) {
 	i, _ := load(t, imaged) // an image excludes a bundle and a rootfs
 	from = i.Services[0]
 	to.Image, to.User, to.WritableRoot, to.StopSignal = from.Image, from.User, from.WritableRoot, from.StopSignal
-	to.HealthCommand, to.Listen, to.Allow = from.HealthCommand, from.Listen, from.Allow
+	to.HealthCommand, to.Listen, to.Allow, to.Internal = from.HealthCommand, from.Listen, from.Allow, from.Internal
 	c.InstanceSettings, c.MetricsPublic = d.InstanceSettings, d.MetricsPublic
 	b, _ := load(t, backedUp)
 	c.Backup = b.Backup

@@ -20,6 +20,7 @@ stop_signal = "int"
 health_command = "db ping"
 port = 8080
 listen = 5432
+internal = true
 allow = ["b:*", "*:{id}"]
 
 [service.b]

@@ -139,10 +139,12 @@ func unguarded(view View, r *api.Route) (ways []string) {
 	}
 	for i := range r.Backends {
 		b := &r.Backends[i]
-		if svc, ok := view.Service(b.Service); ok && svc.NodePort() != 0 {
+		svc, ok := view.Service(b.Service)
+		if ok && svc.NodePort() != 0 {
 			ways = append(ways, fmt.Sprintf("%s listens on port %d, which no guard covers; close that port in the firewall", b.Service, svc.Port))
 		}
 		switch {
+		case ok && svc.Internal && svc.Listen == 0: // its default hosts lead nowhere
 		case r.Guard.OpenDefaultHosts:
 			ways = append(ways, fmt.Sprintf("the default hosts of %s are open; 'ten routes set %s --default-hosts guarded' closes them", b, r.Name))
 		case weighs(view, b) && !guardsService(view, b.Service, r):

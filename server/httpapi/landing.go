@@ -37,7 +37,13 @@ func (s *Server) listPrograms(c *call) string {
 	}
 	var b strings.Builder
 	for svc := range c.view.Services() {
-		fmt.Fprintf(&b, "<h2><a href=\"//%s.%s/\">%[1]s</a></h2>\n<ul>\n", svc.Name, domain)
+		link := func(host, text string) string {
+			if svc.Internal {
+				return text
+			}
+			return fmt.Sprintf("<a href=\"//%s.%s/\">%s</a>", host, domain, text)
+		}
+		fmt.Fprintf(&b, "<h2>%s</h2>\n<ul>\n", link(svc.Name, svc.Name))
 		n := 0
 		for i := range c.view.Instances(svc.Name) {
 			if n++; n > maxListed {
@@ -45,7 +51,7 @@ func (s *Server) listPrograms(c *call) string {
 				break
 			}
 			i = s.current(i)
-			fmt.Fprintf(&b, "<li><a href=\"//%s.%s.%s/\">%s</a> %s\n", i.ID, i.Service, domain, i.Ref(), html.EscapeString(i.Standing()))
+			fmt.Fprintf(&b, "<li>%s %s\n", link(i.ID+"."+i.Service, i.Ref().String()), html.EscapeString(i.Standing()))
 			if i.Health().Unwell() {
 				fmt.Fprintf(&b, "(<code>ten health %s</code> says why)\n", i.Ref())
 			}

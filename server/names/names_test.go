@@ -207,6 +207,13 @@ func TestOutside(t *testing.T) {
 		"A shop.internal": "NOERROR", "SRV _https._tcp.shop.internal": "NOERROR", "A bob.db.internal": "NOERROR", "A eve.db.internal": "NOERROR",
 		"A nothing.internal": "NXDOMAIN", "A go.dev": "REFUSED", "A db": "REFUSED",
 	})
+	r.config.Router.PutService(&api.Service{Name: "shop", Internal: true})
+	r.config.Router.PutService(&api.Service{Name: "db", Internal: true, Listen: 15432})
+	r.check(r.outside, map[string]string{
+		"SRV _http._tcp.x.shop.internal": "NXDOMAIN", "SRV _http._tcp.db.internal": "NOERROR",
+		"SRV _postgresql._tcp.db.internal": "0 1 15432 db.internal.",
+	})
+	r.check(r.sockets, map[string]string{"A db": "198.19."})
 }
 
 func TestForwardsAreBounded(t *testing.T) {

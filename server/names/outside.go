@@ -69,7 +69,11 @@ func (k *Keeper) answerOutside(req *dns.Msg) (*dns.Msg, func(context.Context, st
 	}
 	q, ok := parseName(name)
 	s, exists := k.cfg.Router.Service(q.to.Service)
-	if !ok || !exists {
+	var spec *api.Service
+	if exists {
+		spec = s.Spec()
+	}
+	if !ok || spec == nil || spec.Internal && spec.Listen == 0 {
 		return authoritative(req, dns.RcodeNameError), nil
 	}
 	// Every id exists here, so that nobody learns which tenants do.
@@ -78,7 +82,7 @@ func (k *Keeper) answerOutside(req *dns.Msg) (*dns.Msg, func(context.Context, st
 	webPort, isWeb := web[q.prefix]
 	m := authoritative(req, dns.RcodeSuccess)
 	switch {
-	case asked.Qtype == dns.TypeSRV && isWeb && webPort != 0:
+	case asked.Qtype == dns.TypeSRV && isWeb && webPort != 0 && !spec.Internal:
 		m = authoritative(req, dns.RcodeSuccess, srvRecord(asked.Name, under(q.to, k.cfg.Router.Domain()), webPort))
 	case listen == 0 || isWeb || q.prefix == "_tcp":
 	case asked.Qtype == dns.TypeSRV:

@@ -15,7 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/server/servertest"
 )
 
-// TestListenEndsTLS: the port of a service has the certificates of the HTTPS port.
+// TestListenEndsTLS: the port of a service has the certificates of the HTTPS port, also if the service is internal.
 func TestListenEndsTLS(t *testing.T) {
 	t.Parallel()
 	file, port := filepath.Join(t.TempDir(), "shop.pem"), nettest.ReservePort(t)
@@ -23,7 +23,7 @@ func TestListenEndsTLS(t *testing.T) {
 	noError(t, os.WriteFile(file, []byte(text), 0o600))
 	servertest.Start(t, servertest.Config{TOML: fmt.Sprintf(
 		"[settings]\ndomain = 'shop.test'\ntls_port = %d\n[settings.tls]\nenabled = true\ncert_files = [%q]\n%s",
-		nettest.ReservePort(t), file, app(fmt.Sprint("listen = ", port), `"alice"`))})
+		nettest.ReservePort(t), file, app(fmt.Sprint("internal = true\nlisten = ", port), `"alice"`))})
 	config := trusting(certificate.Leaf)
 	config.ServerName = "alice.app.shop.test"
 	conn, err := tls.Dial("tcp", fmt.Sprint("127.0.0.1:", port), config)

@@ -64,6 +64,7 @@ export interface Service extends Settings {
   args: string[] | null;
   network?: string;
   listen?: number;
+  internal?: boolean;
   idle_timeout: string;
   storage_persist?: boolean;
   revision: number;

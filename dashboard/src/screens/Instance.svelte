@@ -51,7 +51,11 @@
       {#if seen?.exit_code}<span>last exit code: {seen.exit_code}</span>{/if}
       {#if seen?.oom_kills}<span>killed for memory: {seen.oom_kills}</span>{/if}
       {#if visitor.admin}<a href={links.rollouts(ref.service)}>revisions of {ref.service}</a>{/if}
-      <a href="//{host}/" target="_blank" rel="noreferrer">{host}</a>
+      {#if live.services.get(ref.service)?.internal}
+        <span>{ref.id}.{ref.service}.internal</span>
+      {:else}
+        <a href="//{host}/" target="_blank" rel="noreferrer">{host}</a>
+      {/if}
     </p>
   </section>
 {:else}

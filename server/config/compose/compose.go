@@ -160,21 +160,16 @@ func (p *project) write(source string) *Result {
 }
 
 func (p *project) generalNotes() (notes []string) {
-	var hidden []string
 	depends, mounts, networks := false, false, map[string]bool{}
 	for _, s := range p.all {
 		depends, mounts = depends || len(s.needs) > 0, mounts || len(s.mounts) > 0
 		networks[strings.Join(s.networks, " ")] = true
-		if !s.public && s.off == "" {
-			hidden = append(hidden, s.name)
-		}
 	}
 	add := func(applies bool, note string) {
 		if applies {
 			notes = append(notes, printable(note))
 		}
 	}
-	add(len(hidden) > 0, "ten passes HTTP requests for ID.SERVICE.DOMAIN to every service, also to those that Docker did not publish: "+strings.Join(hidden, ", "))
 	add(depends, "depends_on is not needed: a call waits for the service that it names, and wakes it")
 	add(mounts, "mounts name paths of this machine: each server needs them, readable for all users")
 	add(len(networks) > 1, "networks are not carried over: all these services may call each other, unless allow says otherwise")

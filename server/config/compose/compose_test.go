@@ -77,9 +77,11 @@ cpu_limit = 7
 cpu_shares = 200
 !pids_limit
 not carried over: deploy.resources.reservations.memory`},
-	{one(`ports: ["22:22", "53:53/udp", "[::1]:8000-8001:80-81"]`), "port = 80 #\nport 22 is not\nonly TCP\nonly the first\ndid not publish: a"},
-	{one(`ports: [{target: 5432, published: "15432"}]`), "port = 5432\n# listen = 15432"},
-	{one(`expose: [3000, x]`), "port = 3000\n!listen\n\"x\" is not carried"},
+	{one(`ports: ["22:22", "53:53/udp", "[::1]:8000-8001:80-81"]`), "port = 80\nport 22 is not\nonly TCP\nonly the first\ninternal = true\nloopback only\n!serves http"},
+	{one(`ports: ["127.0.0.1:9000:9000", "80:80"]`), "port = 80 # serves\n!internal"},
+	{one(`ports: []`), "internal = true"},
+	{one(`ports: [{target: 5432, published: "15432"}]`), "port = 5432\n# listen = 15432\ninternal = true"},
+	{one(`expose: [3000, x]`), "port = 3000\ninternal = true\n!listen\n\"x\" is not carried"},
 	{one(`healthcheck: {test: [CMD, check, "a b"], interval: 5s, start_period: 2m, retries: 3}`), `health_command = "check 'a b'"
 health_interval = "5s"
 startup_timeout = "2m"

@@ -72,19 +72,21 @@ func (s *service) ports() {
 	}
 	rank := func(p port) int {
 		http := p.target != 443 && !slices.Contains(notHTTP, p.target)
-		return slices.Index([]bool{p.mapped && http, p.mapped, slices.Contains(called, p.target), true}, true)
+		return slices.Index([]bool{p.mapped && http && !p.local, p.mapped && http, p.mapped, slices.Contains(called, p.target), true}, true)
 	}
 	chosen := slices.MinFunc(all, func(a, b port) int { return rank(a) - rank(b) })
-	s.port, s.public = chosen.target, chosen.mapped && !chosen.local
+	s.port, s.public = chosen.target, chosen.mapped && !chosen.local && !slices.Contains(notHTTP, chosen.target)
 	s.set("port", s.port)
 	for _, p := range all {
 		if p.mapped && p.target != s.port {
-			s.note("port %d is not published: the other services reach it by name, and outsiders reach only port %d", p.target, s.port)
+			s.note("port %d is not published: the other services reach it by name, and only port %d can be opened to outsiders", p.target, s.port)
 		}
 	}
 	if chosen.mapped && slices.Contains(notHTTP, s.port) {
 		s.lines = append(s.lines, "# "+line("listen", cmp.Or(chosen.published, s.port)))
 		s.note("port %d is not published: the other services reach it by name, and listen would open it on every server", s.port)
+	} else if chosen.mapped && chosen.local {
+		s.note("port %d was published on loopback only, so the service is internal: a route with a guard lets you in", s.port)
 	} else if chosen.mapped {
 		s.lines[len(s.lines)-1] += fmt.Sprintf(" # serves http://%s.%s.DOMAIN/; another protocol needs the key listen", firstID, s.name)
 	}

@@ -34,7 +34,7 @@ type service struct {
 	server           bool   // its image is known to listen
 	context          string // the directory of its build
 	port             int
-	public           bool // Docker published a port to other machines
+	public           bool // Docker published a port for the web to other machines
 	mounts, writable []string
 
 	lines, notes []string
@@ -132,7 +132,9 @@ func (s *service) convert() (private string) {
 	s.unset = s.missing
 	s.image()
 	s.program()
-	s.ports()
+	if s.ports(); !s.public {
+		s.set("internal", true)
+	}
 	s.storage()
 	s.health()
 	s.life()

@@ -42,6 +42,7 @@ resource "ten_service" "this" {
   port                = var.service.port
   network             = var.service.network
   listen              = var.service.listen
+  internal            = var.service.internal
   allow               = var.service.allow
   user                = var.service.user
   writable_root       = var.service.writable_root

@@ -100,6 +100,7 @@ variable "service" {
     port                = optional(number)
     network             = optional(string)
     listen              = optional(number)
+    internal            = optional(bool)
     allow               = optional(list(string))
     user                = optional(string)
     writable_root       = optional(bool)
