@@ -23,6 +23,8 @@ const (
 	commandHealthLimit  = 30 * time.Second
 )
 
+var errHealthLimit = errors.New("it has run past its limit")
+
 // healthCommand is a command that tells whether a running program is healthy.
 type healthCommand struct {
 	bundle.ImageHealth
@@ -68,7 +70,8 @@ func (a *Agent) healthCommandOf(ctx context.Context, svc *api.Service, rec recor
 // failed as often as the image allows.
 func (a *Agent) checkByCommand(ctx context.Context, r *run, svc *api.Service, rec records.Record) error {
 	checks, now := &r.commandChecks, a.cfg.Now()
-	if now.Before(checks.due) {
+	onTrial := unpromoted(svc) // then every failure counts at once
+	if now.Before(checks.due) && !onTrial {
 		return nil
 	}
 	c, err := a.healthCommandOf(ctx, svc, rec)
@@ -83,10 +86,10 @@ func (a *Agent) checkByCommand(ctx context.Context, r *run, svc *api.Service, re
 		checks.passed, checks.fails = true, 0
 	case api.IsShortage(err):
 		return err
-	case errors.Is(err, context.DeadlineExceeded) && (freezes%2 != 0 || r.freezes.Load() != freezes):
+	case errors.Is(err, errHealthLimit) && (freezes%2 != 0 || r.freezes.Load() != freezes):
 		return nil // it has waited for a frozen program
 	case checks.passed || now.Sub(r.began) >= c.StartPeriod:
-		if checks.fails++; checks.fails >= c.Retries {
+		if checks.fails++; checks.fails >= c.Retries || onTrial {
 			return err
 		}
 	}
@@ -104,7 +107,8 @@ func (a *Agent) passesCommand(ctx context.Context, svc *api.Service, rec records
 }
 
 func (a *Agent) runHealthCommand(ctx context.Context, c *healthCommand) error {
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(c.Timeout, commandHealthLimit))
+	limit := cmp.Or(c.Timeout, commandHealthLimit)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%w of %s", errHealthLimit, limit))
 	defer cancel()
 	err := a.runBeside(ctx, c)
 	switch {

@@ -18,7 +18,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/image"
 	"github.com/tenement-fleet/tenement/runtime/bundle"
 	"github.com/tenement-fleet/tenement/runtime/driver"
-	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/runtime/tree"
 )
 
 // images keeps what was read from the trees of images, which never change.
@@ -143,10 +143,10 @@ func (a *Agent) removeLayer(ref api.Ref) error {
 }
 
 func removeLayerIn(data *os.Root) error {
-	if _, err := data.Lstat(storage.LayerDir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := data.Lstat(tree.LayerDir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	return contents.Remove(data, storage.LayerDir)
+	return contents.Remove(data, tree.LayerDir)
 }
 
 // terminate asks the program to end, by the signal of its service or else of its image.

@@ -47,7 +47,7 @@ type names struct {
 func Write(ctx context.Context, w io.Writer, root *os.Root) error {
 	out := tarWriter{ctx, tar.NewWriter(w), make([]byte, bufferSize)}
 	a := writer{ctx: ctx, put: out.put, names: make(map[inode]*names)}
-	err := tree.Walk(root, ".", a.add)
+	err := tree.WalkData(root, a.add)
 	if err == nil {
 		err = out.Close()
 	}

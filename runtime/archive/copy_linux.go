@@ -49,7 +49,7 @@ func duplicate(ctx context.Context, from *os.Root, x *reader) error {
 	a := writer{ctx: ctx, names: make(map[inode]*names), put: func(h *tar.Header, f *os.File) error {
 		return x.entry(h, f)
 	}}
-	if err := errors.Join(tree.Walk(from, ".", a.add), x.finish()); err != nil {
+	if err := errors.Join(tree.WalkData(from, a.add), x.finish()); err != nil {
 		return fmt.Errorf("copy data: %w", err)
 	}
 	return nil

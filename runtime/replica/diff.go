@@ -36,7 +36,7 @@ type Listed struct {
 // List reads a whole tree. A program may be changing it.
 func List(ctx context.Context, root *os.Root) (Listing, error) {
 	all, text, buf := Listing{}, 0, make([]byte, 32*pageSize)
-	err := tree.Walk(root, ".", func(e tree.Entry, err error) error {
+	err := tree.WalkData(root, func(e tree.Entry, err error) error {
 		var l Listed
 		if err == nil && e.Path != "." {
 			l, err = listed(ctx, e, buf)
@@ -124,7 +124,7 @@ func Diff(present, leftover Listing) (all []api.DataDifference) {
 // can't read.
 func ModifiedAfter(ctx context.Context, root *os.Root, at time.Time) bool {
 	found := errors.New("found")
-	return errors.Is(tree.Walk(root, ".", func(e tree.Entry, err error) error {
+	return errors.Is(tree.WalkData(root, func(e tree.Entry, err error) error {
 		if err == nil && e.ModTime().After(at) {
 			return found
 		}

@@ -46,7 +46,7 @@ type inode struct{ device, number uint64 }
 
 func (p *pass) run(ctx context.Context) error {
 	p.found, p.linked = make(map[string]entry, len(p.entries)), map[inode][]string{}
-	err := tree.Walk(p.root, ".", func(e tree.Entry, err error) error {
+	err := tree.WalkData(p.root, func(e tree.Entry, err error) error {
 		if err == nil {
 			err = p.visit(ctx, e)
 		} else if errors.Is(err, fs.ErrNotExist) && len(p.found) > 0 && e.Path != "." {

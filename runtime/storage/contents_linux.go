@@ -34,10 +34,6 @@ const (
 	MigratedSize = 256
 )
 
-// LayerDir is in the data directory of an instance whose image has a writable layer. It does not count
-// as data.
-const LayerDir = ".ten-layer"
-
 // isCacheName reports whether a directory of that name holds what a program can make again.
 func isCacheName(name string) bool {
 	return name == ".cache" || name == "__pycache__" || name == "lost+found"
@@ -48,7 +44,7 @@ func isCacheName(name string) bool {
 const cacheTag = "Signature: 8a477f597d28d172789f06886806bc55"
 
 func isCache(e tree.Entry) bool {
-	if isCacheName(e.Name) || e.Path == LayerDir {
+	if isCacheName(e.Name) {
 		return true
 	}
 	f, err := e.Dir.OpenFile(e.Name+"/CACHEDIR.TAG", os.O_RDONLY|unix.O_NONBLOCK, 0) // a FIFO would be waited for
@@ -68,7 +64,7 @@ var errData = errors.New("there is something to keep")
 // each directory before its files are looked at.
 func holdsData(root *os.Root, enter func(tree.Entry) error) bool {
 	seen := 0
-	return tree.Walk(root, ".", func(e tree.Entry, err error) error {
+	return tree.WalkData(root, func(e tree.Entry, err error) error {
 		if seen++; seen > mostLookedAt {
 			return errData
 		}

@@ -39,6 +39,20 @@ type Visit func(e Entry, err error) error
 // error that a visit returns.
 func Walk(root *os.Root, name string, visit Visit) error { return walk(root, name, name, visit) }
 
+// LayerDir is in the data directory of an instance whose image has a writable layer. It counts towards the
+// quota, and is no data.
+const LayerDir = ".ten-layer"
+
+// WalkData is Walk over all data of a data directory.
+func WalkData(root *os.Root, visit Visit) error {
+	return Walk(root, ".", func(e Entry, err error) error {
+		if err == nil && e.Path == LayerDir && e.IsDir() {
+			return fs.SkipDir
+		}
+		return visit(e, err)
+	})
+}
+
 func walk(in *os.Root, name, at string, visit Visit) error {
 	info, err := in.Lstat(name)
 	if err != nil {

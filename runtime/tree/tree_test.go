@@ -123,3 +123,22 @@ func TestWalkChanges(t *testing.T) {
 		})
 	}
 }
+
+func TestWalkDataLeavesOutTheLayer(t *testing.T) {
+	root, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	if err := errors.Join(root.MkdirAll(LayerDir+"/upper", 0o700), root.MkdirAll("a/"+LayerDir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	err = WalkData(root, func(e Entry, err error) error {
+		got = append(got, e.Path)
+		return err
+	})
+	if want := []string{".", "a", "a/" + LayerDir}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}

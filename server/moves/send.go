@@ -58,7 +58,7 @@ func (c *Copier) SendChanges(ctx context.Context, q peering.ChangesQuery, to str
 // zeros, and each name costs about as much as a page.
 func checkLarge(_ context.Context, root *os.Root) error {
 	left, enough := int64(small), errors.New("large enough")
-	err := tree.Walk(root, ".", func(e tree.Entry, err error) error {
+	err := tree.WalkData(root, func(e tree.Entry, err error) error {
 		if err == nil { // the program may remove files meanwhile
 			left -= max(e.Size(), 4<<10)
 		}

@@ -15,6 +15,7 @@ var (
 	wantsRoot    = pattern(`(?i)(must|needs?|has) (to )?(be )?(run |started |executed )?(as )?root|root (privileges|permissions?) (are |is )?(required|needed)|are you root|as nonroot user|only root can|su: (authentication failure|must be)|by non-root users`)
 	forksForEver = pattern(`(?i)\b(cannot|can't) fork|fork: .*temporarily unavailable`)
 	callsItself  = pattern(`(?i)(refused|cannot connect|can't connect|could not connect).{0,60}(localhost|127\.0\.0\.1|::1)|(localhost|127\.0\.0\.1|::1).{0,60}refused`)
+	noRoom       = pattern(`(?i)no space left|quota exceeded`)
 	notItsOwn    = pattern(`(?i)(permissions?|chmod|chown|owner).*(not permitted)|wrong ownership`)
 	privileged   = pattern(`(?i)\b(chroot|mount|mknod|iptables|sysctl|setcap|cap_\w+|sudo|set[e]?[ug]id|setgroups|chown|gosu|su-exec|switching to)\b.*(not permitted|permission denied|fail|new privileges)|could not switch (saved )?(set-)?(user|group)`)
 )
@@ -30,6 +31,8 @@ func (p Program) imageAdvice(lines []string) string {
 		return fmt.Sprintf(`the program runs as %s: user = "root" makes it root in its image`, user.Name)
 	case user.UID == 0 && says(forksForEver):
 		return `an entrypoint that leaves root may be starting itself for ever, since a program has one user: name that user, as in user = "app"`
+	case p.Spec.Image.Layer != "" && says(noRoom):
+		return "what the program has changed in its image counts towards storage_quota_mb: raise that, or start it once without writable_root, which drops the changes"
 	case p.mountAdvice(lines) != "":
 		return p.mountAdvice(lines)
 	case says(readOnly):

@@ -15,7 +15,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/contents"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/seed"
 	"github.com/tenement-fleet/tenement/runtime/driver"
-	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/runtime/tree"
 )
 
 // Seed fills a volume from the image, unless the data directory has it. A volume that the image lacks
@@ -75,21 +75,21 @@ func (img *Image) resolve(name string) (string, error) {
 
 // Layer returns the image's writable layer in a data directory. It removes that of another image.
 //
-// It also removes a layer that was copied, by a move or a restore: a copy lacks the marks by which
+// It also removes a layer that was copied, as with its server's disk: a copy may lack the marks by which
 // overlayfs hides removed files. The inode in the layer's name tells a copy.
 func (img *Image) Layer(data *os.Root) (string, error) {
 	for range 2 {
-		if err := data.Mkdir(storage.LayerDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := data.Mkdir(tree.LayerDir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 			return "", err
 		}
-		info, err := data.Lstat(storage.LayerDir)
+		info, err := data.Lstat(tree.LayerDir)
 		if err != nil {
 			return "", err
 		}
 		st := info.Sys().(*syscall.Stat_t)
-		name := fmt.Sprintf("%s/%s-%d", storage.LayerDir, api.ShortDigest(img.Digest), st.Ino)
+		name := fmt.Sprintf("%s/%s-%d", tree.LayerDir, api.ShortDigest(img.Digest), st.Ino)
 		if info.IsDir() && st.Uid == 0 { // then the program has never been in there
-			entries, err := fs.ReadDir(data.FS(), storage.LayerDir)
+			entries, err := fs.ReadDir(data.FS(), tree.LayerDir)
 			switch {
 			case err != nil:
 				return "", err
@@ -99,7 +99,7 @@ func (img *Image) Layer(data *os.Root) (string, error) {
 				return name, nil
 			}
 		}
-		if err := contents.Remove(data, storage.LayerDir); err != nil {
+		if err := contents.Remove(data, tree.LayerDir); err != nil {
 			return "", err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/bundle"
 	"github.com/tenement-fleet/tenement/runtime/driver"
-	"github.com/tenement-fleet/tenement/runtime/storage"
+	"github.com/tenement-fleet/tenement/runtime/tree"
 )
 
 const passwd = "root:x:0:0::/root:/bin/sh\nweb:x:33:33::/var/www:/bin/sh\ndb:x:999:998::/var/lib/db:/bin/sh\n"
@@ -165,13 +165,13 @@ func TestLayer(t *testing.T) {
 	if img.Digest = "sha256:" + strings.Repeat("b", 64); kept() {
 		t.Error("another image got the layer")
 	}
-	if err := data.Rename(storage.LayerDir, "old"); err != nil || os.CopyFS(filepath.Join(data.Name(), storage.LayerDir), os.DirFS(data.Name()+"/old")) != nil {
+	if err := data.Rename(tree.LayerDir, "old"); err != nil || os.CopyFS(filepath.Join(data.Name(), tree.LayerDir), os.DirFS(data.Name()+"/old")) != nil {
 		t.Fatal(err)
 	}
 	if kept() {
 		t.Error("a copy of the layer was used")
 	}
-	if err := data.Lchown(storage.LayerDir, 1000, 1000); err != nil || kept() {
+	if err := data.Lchown(tree.LayerDir, 1000, 1000); err != nil || kept() {
 		t.Errorf("a layer of the program's own was used (%v)", err)
 	}
 }
