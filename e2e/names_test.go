@@ -28,6 +28,7 @@ network = "private"
 command = %[1]q
 network = "private"
 port = 5432
+env = { APP_ALSO = ":7001 127.0.0.1:7002" }
 idle_timeout = "200ms"
 [service.cache]
 command = %[1]q
@@ -64,6 +65,7 @@ func TestNames(t *testing.T) {
 	waitGone(t, pid) // although the shop keeps its HTTP connection
 	one.checkRefusals()
 	one.checkDNSPort()
+	one.checkPorts()
 
 	address := one.want(aliceShop, "/lookup?name=alice.db.internal", "198.19.")
 	first := one.want(aliceShop, "/query?address=db.internal:5432&kept=1", "alice ")
@@ -119,6 +121,19 @@ func (s *ten) checkHTTPCalls() {
 	}
 	if status, _ := s.get("alice.db.internal", "/"); status != 404 {
 		s.t.Errorf("an internal host on the public port: %d", status)
+	}
+}
+
+// checkPorts sees where each port of a name leads, and that only the proxy's requests have the proxy's address.
+func (s *ten) checkPorts() {
+	s.t.Helper()
+	s.want(aliceShop, "/call?url=http://db/ends", "169.254.1.1 to port 5432")
+	for dialled, reached := range map[string]string{"1": "5432", "5432": "5432", "7001": "7001"} {
+		s.want(aliceShop, "/query?path=ends&address=db:"+dialled, "192.0.0.8 to port "+reached)
+	}
+	s.want("alice.db.localhost", "/query?path=ends&address=127.0.0.1:7002", "127.0.0.1 to port 7002")
+	if status, body := s.get(aliceShop, "/query?address=db:7002"); status != 502 || !strings.Contains(body, "reset") {
+		s.t.Errorf("a listener on the loopback of the called instance: %d %s", status, body)
 	}
 }
 

@@ -170,7 +170,7 @@ func (c *call) dialProgram(ctx context.Context, ep api.Endpoint, port int) (net.
 	}
 	dialer := net.Dialer{Deadline: time.Now().Add(streamDial), KeepAlive: -1}
 	switch addr := addressOf(ep).Addr(); {
-	case addr.Is4():
+	case addr.Is4(), ep.Network == string(api.NetworkPrivate): // which puts an address of its own in this one's place
 		dialer.LocalAddr, dialer.Control = &net.TCPAddr{IP: StreamSource.AsSlice()}, stream.LatePort
 	case addr.IsLoopback():
 		return nil, errors.New("the program listens on ::1 only, where it would take every client for a local one: let it listen on 127.0.0.1")
@@ -182,8 +182,7 @@ func (c *call) dialProgram(ctx context.Context, ep api.Endpoint, port int) (net.
 	return conn, err
 }
 
-// addressOf returns the address of an endpoint on the node's network; zero for any other. A private network
-// has a source address of its own.
+// addressOf returns the address of an endpoint on the node's network; zero for any other.
 func addressOf(ep api.Endpoint) netip.AddrPort {
 	addr, _ := netip.ParseAddrPort(ep.Address)
 	return addr

@@ -16,6 +16,7 @@ import (
 //	GET /lookup?name=db            the addresses of a name
 //	GET /call?url=U&host=H&as=A    gets U, with that Host and Tenement-Caller if they are given
 //	GET /query?address=db:5432     asks another app for / over a connection of its own
+//	GET /query?address=db:5432&path=ends  the same for /ends
 //	GET /query?address=db:5432&kept=1  the same over the connection that the first such request has made
 func callRoutes(mux *http.ServeMux) {
 	handle := func(path string, f func(*http.Request) (string, error)) {
@@ -33,6 +34,11 @@ func callRoutes(mux *http.ServeMux) {
 		return strings.Join(addresses, " "), err
 	})
 	handle("/call", call)
+	handle("/ends", func(r *http.Request) (string, error) {
+		from, _, err := net.SplitHostPort(r.RemoteAddr)
+		_, port, _ := net.SplitHostPort(fmt.Sprint(r.Context().Value(http.LocalAddrContextKey)))
+		return from + " to port " + port, err
+	})
 	var (
 		mu   sync.Mutex
 		kept net.Conn
@@ -44,7 +50,7 @@ func callRoutes(mux *http.ServeMux) {
 				return "", err
 			}
 			defer conn.Close() //nolint:errcheck // answered
-			return query(conn)
+			return query(conn, r.FormValue("path"))
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -53,7 +59,7 @@ func callRoutes(mux *http.ServeMux) {
 				return "", err
 			}
 		}
-		return query(kept)
+		return query(kept, r.FormValue("path"))
 	})
 }
 
@@ -69,8 +75,8 @@ func call(r *http.Request) (string, error) {
 	return textOf(http.DefaultClient.Do(req))
 }
 
-func query(conn net.Conn) (string, error) {
-	if _, err := io.WriteString(conn, "GET / HTTP/1.1\r\nHost: raw\r\n\r\n"); err != nil {
+func query(conn net.Conn, path string) (string, error) {
+	if _, err := io.WriteString(conn, "GET /"+path+" HTTP/1.1\r\nHost: raw\r\n\r\n"); err != nil {
 		return "", err
 	}
 	return textOf(http.ReadResponse(bufio.NewReader(conn), nil))

@@ -4,6 +4,7 @@
 //	APP_START_DELAY  wait that long before listening
 //	APP_TICK         print a numbered line to stdout that often
 //	APP_ECHO         speak no HTTP: greet each connection with a line, and echo
+//	APP_ALSO         serve at these addresses too, with spaces between them
 //	APP_FAIL         exit with that code instead of listening
 //	APP_LIFE         exit with code 3 after that long
 //	APP_BEAT         append the monotonic clock, pid and id to that file every 2 ms, for ever
@@ -19,6 +20,7 @@
 //	GET /stream?n=3&d=10ms   n lines, one every d, flushed
 //	GET /env         the environment, a variable a line
 //	GET /headers     the fields of the request, one a line
+//	GET /ends        the client's address and the port that it has reached
 //	GET /fds         what the descriptors beyond 2 are that it was started with, one a line
 //	GET /say?line=x  prints the line
 //	GET /ws          a WebSocket that echoes
@@ -69,6 +71,13 @@ func main() {
 	}
 
 	srv := &http.Server{Handler: routes(starts, fds), ReadHeaderTimeout: 5 * time.Second}
+	for address := range strings.FieldsSeq(os.Getenv("APP_ALSO")) {
+		also, err := net.Listen("tcp", address)
+		if err != nil {
+			log.Fatal(err)
+		}
+		go func() { _ = srv.Serve(also) }()
+	}
 	ln, err := net.Listen("tcp", "127.0.0.1:"+os.Getenv("PORT"))
 	if err != nil {
 		log.Fatal(err)

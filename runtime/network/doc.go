@@ -14,8 +14,13 @@ var (
 	// Resolver is the name server in every network. All of ten's listeners there have this address.
 	// Docker uses the same, and configurations in images name it.
 	Resolver = netip.MustParseAddr("127.0.0.11")
-	// Source is where ten's connections to a program come from. Programs trust 127.0.0.1.
+	// Source is where ten's own connections to a program come from. Programs trust 127.0.0.1.
 	Source = netip.MustParseAddr("169.254.1.1")
+	// StreamSource is where the connections come from whose bytes a client writes. No machine has this
+	// address (RFC 7600). It is neither private nor link-local: web frameworks take those for proxies.
+	StreamSource = netip.MustParseAddr("192.0.0.8")
+
+	streamSource6 = netip.MustParseAddr("100::8") // no machine has it either (RFC 6666)
 
 	source6   = netip.MustParseAddr("fd74:656e::1") // Source, for a program that listens on IPv6 only
 	gateway   = netip.MustParseAddr("169.254.1.2")  // no interface has it: it only names the next hop

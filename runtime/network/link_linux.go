@@ -118,10 +118,12 @@ func furnish(address netip.Addr, neighbours netip.Prefix) error {
 	local := func(p netip.Prefix, from net.IP) *netlink.Route {
 		return &netlink.Route{LinkIndex: loopback, Dst: ipNet(p), Src: from, Type: unix.RTN_LOCAL, Table: unix.RT_TABLE_LOCAL, Scope: netlink.SCOPE_HOST}
 	}
-	_ = netlink.RouteAdd(local(single(source6), nil)) // fails only where nothing can listen on IPv6
+	for _, a := range []netip.Addr{source6, streamSource6} {
+		_ = netlink.RouteAdd(local(single(a), nil)) // fails only where nothing can listen on IPv6
+	}
 	routes := []*netlink.Route{
 		{LinkIndex: index, Gw: gateway.AsSlice(), Flags: int(netlink.FLAG_ONLINK)},
-		local(single(Source), nil), local(Names, address.AsSlice()),
+		local(single(Source), nil), local(single(StreamSource), nil), local(Names, address.AsSlice()),
 	}
 	for _, p := range closedRanges(neighbours) {
 		routes = append(routes, &netlink.Route{Dst: ipNet(p), Type: unix.RTN_PROHIBIT})

@@ -113,7 +113,8 @@ func (n *Network) free() {
 	_ = n.file.Close() // only a name
 }
 
-// dial connects to an address inside. One without a host is the program's own.
+// dial connects to an address inside. One without a host is the program's own. A dialer with any
+// LocalAddr asks not to be taken for ten, and gets [StreamSource].
 func (n *Network) dial(ctx context.Context, d *net.Dialer, address string) (net.Conn, error) {
 	if address != "" && address[0] == ':' {
 		address = n.Address.String() + address
@@ -122,19 +123,26 @@ func (n *Network) dial(ctx context.Context, d *net.Dialer, address string) (net.
 	if err != nil {
 		return nil, fmt.Errorf("dial in private network: %w", err)
 	}
+	from, from6 := Source, source6
+	if d.LocalAddr != nil {
+		from, from6 = StreamSource, streamSource6
+	}
+	if to.Addr().Is6() {
+		from = from6
+	}
 	inside := net.Dialer{Timeout: d.Timeout, Deadline: d.Deadline, KeepAlive: d.KeepAlive, KeepAliveConfig: d.KeepAliveConfig}
 	// The dialer's socket is exchanged before it connects. So no thread is held while a program is slow to accept.
 	inside.Control = func(_, _ string, raw syscall.RawConn) error {
-		return control(raw, func(fd int) error { return n.replaceSocket(fd, to.Addr().Is6()) })
+		return control(raw, func(fd int) error { return n.replaceSocket(fd, from) })
 	}
 	return inside.DialContext(ctx, "tcp", address)
 }
 
-// replaceSocket makes fd a socket inside that is bound to ten's source address.
-func (n *Network) replaceSocket(fd int, v6 bool) error {
-	family, from := unix.AF_INET, unix.Sockaddr(&unix.SockaddrInet4{Addr: Source.As4()})
-	if v6 {
-		family, from = unix.AF_INET6, &unix.SockaddrInet6{Addr: source6.As16()}
+// replaceSocket makes fd a socket inside that is bound to source.
+func (n *Network) replaceSocket(fd int, source netip.Addr) error {
+	family, from := unix.AF_INET6, unix.Sockaddr(&unix.SockaddrInet6{Addr: source.As16()})
+	if source.Is4() {
+		family, from = unix.AF_INET, &unix.SockaddrInet4{Addr: source.As4()}
 	}
 	var s int
 	if err := n.Do(func() (err error) {

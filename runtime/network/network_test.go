@@ -101,11 +101,11 @@ func TestEndpoints(t *testing.T) {
 	}
 	m, ready := newManager(t, Config{Serve: func(*Network) {}}), health.NewReadiness(health.Config{})
 	defer ready.Close()
-	for _, c := range []struct{ network, address, from string }{
-		{"tcp", ":80", Source.String()},
-		{"tcp4", "127.0.0.1:4711", Source.String()},
-		{"tcp6", "[::1]:3000", source6.String()},
-		{"tcp6", "[::]:3000", source6.String()},
+	for _, c := range []struct{ network, address, from, stream string }{
+		{"tcp", ":80", Source.String(), StreamSource.String()},
+		{"tcp4", "127.0.0.1:4711", Source.String(), StreamSource.String()},
+		{"tcp6", "[::1]:3000", source6.String(), streamSource6.String()},
+		{"tcp6", "[::]:3000", source6.String(), streamSource6.String()},
 	} {
 		n := open(t, m, "a")
 		serve(t, n, "tcp", "127.0.0.1:9229")
@@ -115,6 +115,9 @@ func TestEndpoints(t *testing.T) {
 		must(t, err)
 		if from, err := dial(ep); err != nil || from != c.from || !strings.Contains(ep.Address, c.address[strings.LastIndex(c.address, ":"):]+"@") {
 			t.Errorf("%s is found as %v, and sees ten as %q, %v", c.address, ep, from, err)
+		}
+		if from, err := read(ep.Dial(t.Context(), &net.Dialer{LocalAddr: new(net.TCPAddr)})); err != nil || from != c.stream {
+			t.Errorf("%s sees a stream come from %q, %v", c.address, from, err)
 		}
 		for port, want := range map[int]error{9100: nil, 9229: syscall.ECONNREFUSED, 53: syscall.ECONNREFUSED} {
 			other, _ := ep.WithPort(port)
