@@ -24,7 +24,14 @@ func newBound(cfg *config.Config, log *slog.Logger) *front.Bound {
 	return front.NewBound(bounds(cfg, log))
 }
 
-// newStreams allows as many TCP connections to instances again. Both share the descriptors.
+// newCallsBound allows as many HTTP connections to internal names again. In one bound, visitors would take
+// the room that their own requests need for calls.
+func newCallsBound(cfg *config.Config, log *slog.Logger) *front.Bound {
+	b := bounds(cfg, slog.New(slog.DiscardHandler))
+	return front.NewBound(front.BoundConfig{Connections: b.Connections, Descriptors: b.Descriptors, Logger: log})
+}
+
+// newStreams allows as many TCP connections to instances again. All share the descriptors.
 func newStreams(cfg *config.Config) *stream.Set {
 	b := bounds(cfg, slog.New(slog.DiscardHandler))
 	return stream.NewSet(stream.Config{Most: b.Connections, Descriptors: b.Descriptors})

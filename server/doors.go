@@ -140,7 +140,7 @@ func (s *server) openDoors(before *predecessor) {
 	for _, d := range s.doors {
 		switch d.name {
 		case listenerCalls:
-			d.http = front.New(front.Config{Handler: s.door(listenerHTTP).relay, Bound: s.bound, Logger: s.opts.Logger})
+			d.http = front.New(front.Config{Handler: s.door(listenerHTTP).relay, Bound: newCallsBound(s.cfg, s.opts.Logger), Logger: s.opts.Logger})
 		case listenerAdmin:
 			d.http = newAdminServer(d.relay, s.opts.Logger)
 			d.Listener.(*net.UnixListener).SetUnlinkOnClose(true) // the last server removes the socket

@@ -155,7 +155,7 @@ type server struct {
 	able    machine.Abilities
 	lock    *os.File // on the data directory
 	doors   []*door
-	bound   *front.Bound // of all doors but the admin socket
+	bound   *front.Bound // of all doors but the admin socket and the calls
 	streams *stream.Set  // the TCP connections that are carried to instances
 	node    *node.Node
 	past    []released     // nodes that were released for a successor that failed

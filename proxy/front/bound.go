@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,7 +58,7 @@ type Bound struct {
 	accepted atomic.Int64
 
 	mu     sync.Mutex
-	guests map[netip.Addr]*guest // with a connection
+	guests map[origin]*guest // with a connection
 
 	refused  *prometheus.CounterVec
 	failures prometheus.Counter
@@ -65,9 +66,15 @@ type Bound struct {
 	warnings map[error]*rate.Limiter
 }
 
-// guest is an address that has connections.
+// origin is what connections are counted by: an address, or else the caller of a [Call].
+type origin struct {
+	addr   netip.Addr
+	caller string
+}
+
+// guest is an origin that has connections.
 type guest struct {
-	addr    netip.Addr
+	origin
 	trusted bool
 	conns   int          // guarded by Bound.mu
 	open    atomic.Int64 // these and requests over HTTP/2
@@ -79,7 +86,7 @@ func NewBound(cfg BoundConfig) *Bound {
 		cfg.Logger = slog.Default()
 	}
 	b := &Bound{
-		cfg: cfg, share: max(int64(cfg.Connections)/addressShare, 1), guests: make(map[netip.Addr]*guest), lobby: newLobby(),
+		cfg: cfg, share: max(int64(cfg.Connections)/addressShare, 1), guests: make(map[origin]*guest), lobby: newLobby(),
 		refused: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Name: "tenement_connections_refused_total",
 			Help: "Connections, and requests over HTTP/2, refused: all have too many, the address has, file descriptors are short, an unfinished handshake made way, or a PROXY header is malformed.",
@@ -126,7 +133,7 @@ func (b *Bound) admit(remote net.Addr, number int) (*place, error) {
 		return nil, err
 	}
 	g.conns++
-	b.guests[g.addr] = g
+	b.guests[g.origin] = g
 	return &place{bound: b, guest: g}, nil
 }
 
@@ -136,17 +143,21 @@ func (b *Bound) believes(p *place) bool { return b.cfg.ProxyProtocol && p.guest.
 // guestAt returns the guest of an address, a new one if need be. It needs mu.
 func (b *Bound) guestAt(remote net.Addr) *guest {
 	addr, trusted := b.addressOf(remote)
-	if g := b.guests[addr]; g != nil {
+	from := origin{addr: addr}
+	if c, ok := remote.(caller); ok {
+		from.caller = string(c)
+	}
+	if g := b.guests[from]; g != nil {
 		return g
 	}
-	return &guest{addr: addr, trusted: trusted}
+	return &guest{origin: from, trusted: trusted}
 }
 
 // forget takes a connection from a guest's count, but not from the count of all. It needs mu.
 func (b *Bound) forget(g *guest) {
 	g.open.Add(-1)
 	if g.conns--; g.conns == 0 {
-		delete(b.guests, g.addr)
+		delete(b.guests, g.origin)
 	}
 }
 
@@ -178,6 +189,8 @@ func (b *Bound) noteRefused(reason error, remote string) {
 		return
 	}
 	switch {
+	case errors.Is(reason, errAddress) && strings.HasPrefix(remote, callerPrefix):
+		b.cfg.Logger.Warn("an instance has too many HTTP connections to internal names", "remote", remote, "most", b.share)
 	case errors.Is(reason, errAddress):
 		b.cfg.Logger.Warn("an address has too many connections: if it is a proxy in front, name it in trusted_proxies",
 			"remote", remote, "most", b.share)
@@ -229,7 +242,7 @@ func (p *place) move(client net.Addr) error {
 		return errAddress
 	}
 	g.conns++
-	b.guests[g.addr] = g
+	b.guests[g.origin] = g
 	b.forget(p.guest)
 	p.guest = g
 	return nil

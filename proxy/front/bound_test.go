@@ -169,6 +169,38 @@ tenement_connections 8
 	}
 }
 
+// calls takes each client for the instance that is named like its address.
+type calls struct{ *net.TCPListener }
+
+type testCall struct{ *net.TCPConn }
+
+func (l calls) Accept() (net.Conn, error) {
+	tcp, err := l.AcceptTCP()
+	return testCall{tcp}, err
+}
+
+func (testCall) RemoteAddr() net.Addr { return &net.UnixAddr{Name: "a call"} }
+
+func (c testCall) Caller() (string, *net.TCPConn) {
+	return c.TCPConn.RemoteAddr().(*net.TCPAddr).IP.String(), c.TCPConn
+}
+
+func TestCallsCountByCaller(t *testing.T) {
+	ln, bound := listen(t), NewBound(BoundConfig{Connections: 8, Logger: slog.New(slog.DiscardHandler)})
+	start(t, calls{ln}, Config{Bound: bound, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.RemoteAddr != "a call" {
+			t.Errorf("the request comes from %q", r.RemoteAddr)
+		}
+	})})
+	for _, from := range []string{"127.0.0.1", "127.0.0.2"} {
+		for i := range 3 {
+			if got := ask(t, dialFrom(t, from, ln.Addr().String())); (got == http.StatusOK) != (i < 2) {
+				t.Errorf("connection %d of caller %s: %d", i, from, got)
+			}
+		}
+	}
+}
+
 // TestBoundOverHTTP2: one connection does not get round the bound by many requests.
 func TestBoundOverHTTP2(t *testing.T) {
 	bound := NewBound(BoundConfig{Connections: 16, Logger: slog.New(slog.DiscardHandler)})

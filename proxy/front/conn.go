@@ -19,6 +19,7 @@ type socket struct {
 	*net.TCPConn
 	place  *place
 	client *net.TCPAddr // from a PROXY header, or nil
+	call   Call         // nil for a visitor
 }
 
 // RemoteAddr implements net.Conn.
@@ -26,12 +27,18 @@ func (c *socket) RemoteAddr() net.Addr {
 	if c.client != nil {
 		return c.client
 	}
+	if c.call != nil {
+		return c.call.RemoteAddr()
+	}
 	return c.TCPConn.RemoteAddr()
 }
 
 // Close implements net.Conn.
 func (c *socket) Close() error {
 	c.place.leave()
+	if c.call != nil {
+		return c.call.Close()
+	}
 	return c.TCPConn.Close()
 }
 

@@ -69,35 +69,35 @@ func (l *listener) Accept() (net.Conn, error) {
 // admit wraps a new connection. It returns nil if the connection is refused, is greeted first, or is in a lane.
 func (l *listener) admit(nc net.Conn) net.Conn {
 	s := l.server
-	tcp, ok := nc.(*net.TCPConn)
-	if !ok { // passed on by another process, which has admitted it
+	sock, from := socketOf(nc)
+	if sock == nil { // passed on by another process, which has admitted it
 		s.conns.Add(1)
 		if s.tls != nil {
 			return tls.Server(nc, s.tls)
 		}
 		return &conn{Conn: nc}
 	}
-	number, bound := prepare(tcp, s.stall), s.bound
+	number, bound := prepare(sock.TCPConn, s.stall), s.bound
 	bound.accepted.Add(1)
-	p, err := bound.admit(tcp.RemoteAddr(), number)
+	p, err := bound.admit(from, number)
 	if errors.Is(err, errAll) {
 		if !bound.lobby.makeWay(int(bound.share)) {
 			s.shed()
 		}
-		p, err = bound.admit(tcp.RemoteAddr(), number)
+		p, err = bound.admit(from, number)
 	}
 	if err != nil {
-		bound.noteRefused(err, tcp.RemoteAddr().String())
-		_ = tcp.Close() // without an answer, which would need room too
+		bound.noteRefused(err, from.String())
+		_ = nc.Close() // without an answer, which would need room too
 		return nil
 	}
 	s.conns.Add(1)
-	sock := &socket{TCPConn: tcp, place: p}
+	sock.place = p
 	if s.tls != nil || bound.believes(p) {
 		s.greet(sock)
 		return nil
 	}
-	if s.toLane(sock) {
+	if sock.call == nil && s.toLane(sock) {
 		return nil
 	}
 	return s.watched(sock, nil)

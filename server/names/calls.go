@@ -105,6 +105,9 @@ type callConn struct {
 // RemoteAddr implements net.Conn.
 func (c *callConn) RemoteAddr() net.Addr { return c.call }
 
+// Caller implements front.Call.
+func (c *callConn) Caller() (string, *net.TCPConn) { return c.call.From.String(), c.TCPConn }
+
 // Close implements net.Conn.
 func (c *callConn) Close() error {
 	c.leave()
