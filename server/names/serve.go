@@ -30,7 +30,7 @@ type server struct {
 	answer    answerer
 	recursive bool
 	pace      *rate.Limiter
-	waiting   chan struct{} // capacity maxForwardsEach: one for each question that waits for others
+	waiting   chan struct{} // capacity maxForwardsEach: one for each question that waits for others, until it is answered
 	streams   chan struct{} // capacity maxStreams
 	work      *sync.WaitGroup
 }
@@ -82,9 +82,8 @@ func (s *server) handle(ctx context.Context, network string, packet []byte, work
 		finish(now)
 	case take(s.waiting):
 		work.Go(func() {
-			m := later(ctx, network)
-			<-s.waiting
-			finish(m)
+			defer func() { <-s.waiting }() // after the write, which waits for a client that does not read
+			finish(later(ctx, network))
 		})
 	default:
 		finish(reply(req, dns.RcodeServerFailure))
@@ -131,14 +130,21 @@ func (s *server) serveStream(ctx context.Context, conn net.Conn) {
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	defer answers.Wait()
 	framed, packet := &dns.Conn{Conn: conn}, make([]byte, maxUDP)
+	var writing sync.Mutex // so that no answer renews the deadline of another
+	send := func(out []byte) {
+		writing.Lock()
+		defer writing.Unlock()
+		_ = conn.SetWriteDeadline(time.Now().Add(tcpIdle)) // the write tells
+		if _, err := framed.Write(out); err != nil {
+			_ = conn.Close() // half an answer may be out
+		}
+	}
 	for {
-		_ = conn.SetDeadline(time.Now().Add(tcpIdle)) // fails only on a closed connection
+		_ = conn.SetReadDeadline(time.Now().Add(tcpIdle)) // fails only on a closed connection
 		n, err := framed.Read(packet)
 		if err != nil {
 			return
 		}
-		s.handle(ctx, "tcp", packet[:n], &answers, func(out []byte) {
-			_, _ = framed.Write(out) // one write for each message; the next read notices a failure
-		})
+		s.handle(ctx, "tcp", packet[:n], &answers, send)
 	}
 }
