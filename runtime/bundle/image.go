@@ -17,6 +17,9 @@ const (
 	imageConfig = "image.json"
 )
 
+// MaxImageSettings bounds an [Image] as JSON, in bytes. Servers keep it in memory.
+const MaxImageSettings = 256 << 10
+
 // Image is an unpacked container image.
 type Image struct {
 	// Root is the directory that its programs see as /. Links in it may lead anywhere.

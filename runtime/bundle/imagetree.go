@@ -82,6 +82,8 @@ func checkImage(entries []entry) error {
 		e := &entries[i]
 		root := e.architecture() + "/" + imageRoot + "/"
 		switch {
+		case e.path == e.architecture()+"/"+imageConfig && e.size > MaxImageSettings:
+			return malformed("%.60q has %d bytes: want at most %d", e.path, e.size, MaxImageSettings)
 		case !strings.HasPrefix(e.path, root):
 			outer = append(outer, string(e.kind)+e.path)
 		case e.kind == kindFile:

@@ -7,7 +7,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -62,7 +61,7 @@ func (f *Flat) Close() error { return f.spool.Close() }
 // variant is an image for one platform, as its configuration describes it.
 type variant struct {
 	id     string // the digest of its manifest, or else of its configuration
-	config *v1.ConfigFile
+	config *configuration
 	layers []layer
 }
 
@@ -131,9 +130,9 @@ func flatten(ctx context.Context, all []variant, others []string, o *Options) (_
 const maxLayers = 512
 
 func (v *variant) flatten(ctx context.Context, to *spool, o *Options) (out bundle.ImageVariant, _ error) {
-	ids := v.config.RootFS.DiffIDs
-	if len(ids) != len(v.layers) || len(ids) > maxLayers {
-		return out, invalid("it has %d layers, and its configuration lists %d: want as many, and at most %d", len(v.layers), len(ids), maxLayers)
+	ids := v.config.diffIDs
+	if len(ids) != len(v.layers) {
+		return out, invalid("it has %d layers, and its configuration lists %d: want as many", len(v.layers), len(ids))
 	}
 	o.say("linux/%s is %s", v.config.Architecture, v.id)
 	t := newTree(to)
@@ -143,13 +142,13 @@ func (v *variant) flatten(ctx context.Context, to *spool, o *Options) (out bundl
 			return out, fmt.Errorf("read layer %d: %w", i+1, err)
 		}
 	}
-	settings := settingsOf(&v.config.Config)
+	settings := v.config.settings
 	for _, volume := range settings.Volumes {
 		if n, _ := t.find(volume, true); n != nil { // a volume need not exist
 			settings.Owner = cmp.Or(settings.Owner, n.owner)
 		}
 	}
-	text, err := json.Marshal(settings)
+	text, err := encodeSettings(&settings)
 	if err != nil {
 		return out, err
 	}

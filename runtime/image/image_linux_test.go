@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -195,6 +196,57 @@ func TestBombsEndEarly(t *testing.T) {
 	wantError(t, layerFrom(rt.Tar(t, dir(strings.Repeat("d/", 20)))).apply(t.Context(), newTree(s), sum), "more than 1000000 entries")
 }
 
+// TestHeadersAreNotKept is not parallel, because it measures the heap.
+func TestHeadersAreNotKept(t *testing.T) {
+	const count, padding = 16, 512 << 10
+	var entries []rt.Entry
+	for i := range count {
+		e := link(fmt.Sprint(strings.Repeat("n", 200), i), strings.Repeat("t", 200))
+		e.Header.PAXRecords = map[string]string{"comment": strings.Repeat("x", padding)}
+		entries = append(entries, e)
+	}
+	content := rt.Tar(t, entries...)
+	sum, _, err := v1.SHA256(bytes.NewReader(content))
+	check(t, err)
+	s, err := newSpool(&Options{})
+	check(t, err)
+	defer s.Close()
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	files, before := newTree(s), heap()
+	check(t, layerFrom(content).apply(t.Context(), files, sum))
+	if kept := heap() - before; kept > count*padding/4 {
+		t.Errorf("%d links keep %d bytes", count, kept)
+	}
+	runtime.KeepAlive(files)
+	runtime.KeepAlive(content)
+}
+
+func TestSettingsAreBounded(t *testing.T) {
+	t.Parallel()
+	long := strings.Repeat("x", bundle.MaxImageSettings)
+	for _, c := range []v1.Config{{Env: []string{"A=" + long}}, {Entrypoint: []string{long}}, {Volumes: map[string]struct{}{long: {}}}} {
+		_, err := openLayers(t, c, layerOf(t))
+		wantError(t, err, "other settings", "at most 262144")
+	}
+	flat, err := openLayers(t, v1.Config{Labels: map[string]string{"a": long}}, layerOf(t))
+	check(t, err)
+	check(t, flat.Close())
+
+	// A client may make the bundle itself.
+	config := &bundle.ImageFile{Mode: 0o644, Size: int64(len(long)) + 1, Sum: sha256.Sum256([]byte(long + "x"))}
+	root := &bundle.ImageFile{Mode: 0o755, Entries: map[string]*bundle.ImageFile{}}
+	made, err := bundle.ScanImage(t.Context(), []bundle.ImageVariant{{Architecture: "amd64", Config: config, Root: root}}, strings.NewReader(long+"x"))
+	if err == nil {
+		_, err = bundle.Push(t.Context(), newServer(t), made, nil)
+	}
+	wantError(t, err, "image.json", "at most 262144")
+}
+
 func lstat(t *testing.T, dir, name string) fs.FileInfo {
 	t.Helper()
 	info, err := os.Lstat(filepath.Join(dir, name))
@@ -293,7 +345,7 @@ func FuzzLayer(f *testing.F) {
 	f.Add(rt.Tar(f, dir("a"), file("a/.wh..wh..opq", ""), link("a/b", "../.."), file("a/b/c", "1")))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		sum, _, _ := v1.SHA256(bytes.NewReader(content))
-		config := &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{DiffIDs: []v1.Hash{sum}}}
+		config := &configuration{OS: "linux", Architecture: runtime.GOARCH, diffIDs: []v1.Hash{sum}}
 		calls := 0
 		o := &Options{Room: func(int64) error {
 			if calls++; calls > 1 {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash"
@@ -14,6 +15,8 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/types"
+
+	"github.com/tenement-fleet/tenement/runtime/bundle"
 )
 
 const (
@@ -116,6 +119,9 @@ func (r *resolver) manifest(ctx context.Context, digest v1.Hash, text []byte) er
 	if kind := m.Config.MediaType; kind != types.OCIConfigJSON && kind != types.DockerConfigJSON {
 		return invalid("it is no container image, but %q", shown(cmp.Or(m.ArtifactType, string(kind))))
 	}
+	if len(m.Layers) > maxLayers {
+		return invalid("it has %d layers: want at most %d", len(m.Layers), maxLayers)
+	}
 	if text, err = r.read(ctx, m.Config); err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}
@@ -130,12 +136,35 @@ func (r *resolver) manifest(ctx context.Context, digest v1.Hash, text []byte) er
 	return nil
 }
 
-func parseConfig(text []byte) (*v1.ConfigFile, error) {
-	config, err := v1.ParseConfigFile(bytes.NewReader(text))
+// configuration is what is kept of an image's own. Labels and history may take far more memory.
+type configuration struct {
+	OS, Architecture string
+	diffIDs          []v1.Hash
+	settings         bundle.Image
+}
+
+func parseConfig(text []byte) (*configuration, error) {
+	file, err := v1.ParseConfigFile(bytes.NewReader(text))
 	if err != nil {
 		return nil, invalid("read its configuration: %s", shown(err.Error()))
 	}
-	return config, nil
+	c := &configuration{OS: file.OS, Architecture: file.Architecture, diffIDs: file.RootFS.DiffIDs, settings: *settingsOf(&file.Config)}
+	if len(c.diffIDs) > maxLayers {
+		return nil, invalid("its configuration lists %d layers: want at most %d", len(c.diffIDs), maxLayers)
+	}
+	if _, err := encodeSettings(&c.settings); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+func encodeSettings(settings *bundle.Image) ([]byte, error) {
+	text, err := json.Marshal(settings)
+	if len(text) > bundle.MaxImageSettings {
+		return nil, tooLarge("its ENV, ENTRYPOINT, CMD, VOLUME, EXPOSE and other settings have %d bytes: want at most %d; put long values into files",
+			len(text), bundle.MaxImageSettings)
+	}
+	return text, err
 }
 
 // checker ends a stream with errDigest unless it has the digest.

@@ -123,7 +123,8 @@ func (t *tree) fill(n *node, h *tar.Header, content io.Reader) error {
 		n.file.Size = h.Size
 		return t.spool.add(n.file, content)
 	case tar.TypeSymlink:
-		if n.file.Target = h.Linkname; h.Linkname == "" {
+		// The strings of a PAX header share its whole block, of up to 1 MiB.
+		if n.file.Target = strings.Clone(h.Linkname); h.Linkname == "" {
 			return invalid("the link has no target")
 		}
 	case tar.TypeLink:
