@@ -4,7 +4,9 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -42,18 +44,47 @@ func (n *Node) prepareNetworks(context.Context, Config) error {
 }
 
 // serverPorts returns the peer and gossip ports of the other servers, at each address that they are known by.
-func (n *Node) serverPorts(ctx context.Context) (all []netip.AddrPort) {
+func (n *Node) serverPorts(ctx context.Context) []netip.AddrPort {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	for other := range n.consensus.View().Nodes() {
-		if other.ID == n.consensus.ID() {
-			continue
+	others := slices.DeleteFunc(slices.Collect(n.consensus.View().Nodes()), func(o *api.Node) bool { return o.ID == n.consensus.ID() })
+	return n.hosts.ports(others, func(host string) ([]netip.Addr, error) { return net.DefaultResolver.LookupNetIP(ctx, "ip4", host) })
+}
+
+// knownHosts remembers the addresses of the other servers' hosts, so that a failed lookup opens no port.
+type knownHosts struct {
+	mu   sync.Mutex // not held during a lookup
+	last map[string][]netip.Addr
+}
+
+// resolve returns the addresses of the servers' hosts, and forgets all other hosts.
+func (k *knownHosts) resolve(servers []*api.Node, lookup func(string) ([]netip.Addr, error)) map[string][]netip.Addr {
+	found := map[string][]netip.Addr{}
+	for _, s := range servers {
+		for _, address := range []string{s.PeerAddress, s.GossipAddress, s.HTTPAddress} {
+			if host, _, err := net.SplitHostPort(address); err == nil && found[host] == nil {
+				found[host], _ = lookup(host) // a number as a rule; the next check asks again
+			}
 		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for host, addresses := range found {
+		if len(addresses) == 0 {
+			found[host] = k.last[host]
+		}
+	}
+	k.last = found
+	return found
+}
+
+func (k *knownHosts) ports(servers []*api.Node, lookup func(string) ([]netip.Addr, error)) (all []netip.AddrPort) {
+	found := k.resolve(servers, lookup)
+	for _, other := range servers {
 		var hosts []netip.Addr
 		for _, address := range []string{other.PeerAddress, other.GossipAddress, other.HTTPAddress} {
 			if host, _, err := net.SplitHostPort(address); err == nil {
-				found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip4", host) // a number as a rule; the next check asks again
-				hosts = append(hosts, found...)
+				hosts = append(hosts, found[host]...)
 			}
 		}
 		for _, address := range []string{other.PeerAddress, other.GossipAddress} {

@@ -111,6 +111,7 @@ type Node struct {
 	lease     *lease
 	readiness *health.Readiness
 	networks  *network.Manager // nil for simulated programs
+	hosts     knownHosts       // of the other servers
 	adopted   bool             // the agent knows every running program
 	mover     *mover
 	agent     *agent.Agent
