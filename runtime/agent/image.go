@@ -16,6 +16,7 @@ import (
 	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/contents"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/image"
+	"github.com/tenement-fleet/tenement/runtime/bundle"
 	"github.com/tenement-fleet/tenement/runtime/driver"
 	"github.com/tenement-fleet/tenement/runtime/storage"
 )
@@ -36,6 +37,9 @@ func (c *images) open(dir, digest string) (*image.Image, error) {
 		return img, nil
 	}
 	img, err := image.Open(dir, digest)
+	if errors.Is(err, bundle.ErrArchitecture) {
+		return nil, fmt.Errorf("%w: deploy the image again, built for this architecture too", err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -96,6 +100,9 @@ func imageCommandSpec(ref api.Ref, svc *api.Service, p place, t Task) (driver.Sp
 func (a *Agent) seedImage(svc *api.Service, p place, spec *driver.Spec) (err error) {
 	img := p.app.image
 	if spec.Image.Volumes, err = img.VolumesOf(svc, spec.Dir, spec.Mounts); err != nil || p.beside != nil {
+		return err
+	}
+	if err := img.CheckVolumes(spec.Image.Volumes); err != nil {
 		return err
 	}
 	own, _ := filepath.Rel(a.cfg.DataDir, p.dataDir) // it was joined from that
