@@ -54,6 +54,7 @@ func newRig(t *testing.T) *rig {
 			router.PutInstance(&api.Instance{Service: name, ID: id, Source: api.SourceFile, Desired: api.DesiredRunning})
 		}
 	}
+	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}})
 	shelf := stream.NewSet(stream.Config{})
 	t.Cleanup(shelf.ClearShelf)
 	resolvers := []string{fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)), r.resolver()} // the first is down
