@@ -89,7 +89,7 @@ command waits for the outcome, and exits with 8 if the new revision fails.`,
 func (a *app) serviceDeleteCommand() *cobra.Command {
 	var revision uint64
 	cmd := &cobra.Command{
-		Use: "delete NAME", Short: "Remove a service and stop and remove its instances", Args: between(1, 1),
+		Use: "delete NAME", Aliases: []string{"rm"}, Short: "Remove a service and stop and remove its instances", Args: between(1, 1),
 		Long: `Removes a service that 'apply' or the API made, and stops and removes its
 instances. To remove a service of tenement.toml, take it out of the file and run
 'ten reload'.

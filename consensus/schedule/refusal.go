@@ -50,7 +50,7 @@ var texts = [...]string{
 	cordoned:        "cordoned",
 	pinnedElsewhere: "pinned to another",
 	isolation:       "isolation ",
-	noImages:        "no images",
+	noImages:        "can't run images (they need root: see 'ten doctor')",
 	noNetwork:       "no private networks",
 	noLimit:         "can't enforce ",
 	unfit:           "can't execute it",

@@ -51,6 +51,10 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 		}
 		s.Command = "x" // so that Validate does not report it again
 	}
+	if s.Allow != nil && len(s.Allow) == 0 {
+		l.add(append(slices.Clone(at), "allow"), "[]", `callers, or ["none"] for nobody`, "without the key the default holds")
+	}
+	l.secretValues = l.secretValues || slices.ContainsFunc(s.SecretEnv, func(name string) bool { return s.Env[name] != "" })
 	valuesElsewhere := l.readEnvFile(at, values, s) || l.pushed
 	l.readJobs(at, values, s)
 	l.readInstanceSettings(at, values, s)
