@@ -184,3 +184,14 @@ func TestEnvFileArrivesAsWritten(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
+
+func TestPullThatNoServerCanDo(t *testing.T) {
+	able, unable := &api.Member{}, &api.Member{}
+	unable.Lacks = map[string]string{api.LacksImages: "images need root"}
+	for want, nodes := range map[string][]*api.Member{"pulling": {unable, able}, "need root": {unable}} {
+		s := &api.Service{Rollout: &api.Rollout{Phase: api.PhaseBuild, Pulls: true}}
+		if explainPullsBy(nodes, []*api.Service{s}); !strings.Contains(rolloutText(s), want) {
+			t.Errorf("got %q, want %q", rolloutText(s), want)
+		}
+	}
+}

@@ -20,7 +20,7 @@ import (
 func (a *app) serviceCommand() *cobra.Command {
 	list := lists(a, &cobra.Command{
 		Use: "list", Short: "List the services", Example: "  ten service list",
-	}, "services", (*client.Client).Services, "no services; declare one in tenement.toml or with 'ten service apply'", serviceTable)
+	}, "services", explainedServices, "no services; declare one in tenement.toml or with 'ten service apply'", serviceTable)
 	get := &cobra.Command{
 		Use: "get NAME", Short: "Print a service as JSON, as 'apply' takes it", Args: between(1, 1),
 		Long: `Prints a service as JSON, in the form that 'apply' takes. The values of secret
@@ -213,7 +213,7 @@ func serviceTable(services []*api.Service) *table {
 			listen = fmt.Sprint(s.Listen)
 		}
 		if s.Rollout != nil {
-			rollout = s.Rollout.String()
+			rollout = rolloutText(s)
 		}
 		t.rows = append(t.rows, []string{
 			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), internal, listen, image, commandLine(s), rollout,

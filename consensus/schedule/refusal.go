@@ -50,7 +50,7 @@ var texts = [...]string{
 	cordoned:        "cordoned",
 	pinnedElsewhere: "pinned to another",
 	isolation:       "isolation ",
-	noImages:        "can't run images (they need root: see 'ten doctor')",
+	noImages:        "no support for images, which need a ten that runs as root",
 	noNetwork:       "no private networks",
 	noLimit:         "can't enforce ",
 	unfit:           "can't execute it",

@@ -343,3 +343,16 @@ func (l *loader) checkSockets() {
 		}
 	}
 }
+
+// allowKey is a list that is left out when it is empty: readService refuses allow = [].
+func allowKey(doc string) key[api.Service] {
+	k := list("allow", doc, func(s *api.Service) *[]api.Callers { return &s.Allow })
+	get := k.get
+	k.get = func(s *api.Service) any {
+		if len(s.Allow) == 0 {
+			return nil
+		}
+		return get(s)
+	}
+	return k
+}

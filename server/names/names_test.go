@@ -54,6 +54,7 @@ func newRig(t *testing.T) *rig {
 			router.PutInstance(&api.Instance{Service: name, ID: id, Source: api.SourceFile, Desired: api.DesiredRunning})
 		}
 	}
+	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}}) // it has several instances
 	shelf := stream.NewSet(stream.Config{})
 	t.Cleanup(shelf.ClearShelf)
 	resolvers := []string{fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)), r.resolver()} // the first is down
@@ -203,8 +204,9 @@ func TestAdviceOpensNoOtherTenant(t *testing.T) {
 	r := newRig(t)
 	r.config.Router.PutService(&api.Service{Name: "closed", Allow: []api.Callers{api.CallersNone}})
 	r.config.Router.PutService(&api.Service{Name: "mail", Allow: []api.Callers{"*:{id}"}})
+	r.config.Router.PutService(&api.Service{Name: "queue"})
 	for name, want := range map[string]string{
-		"dev": "'ten spawn dev:alice'", "mail": "'ten spawn mail:alice'", "closed": `"shop:{id}"`, "alice.closed": `"shop:{id}"`,
+		"queue": "'ten spawn queue:alice'", "mail": "'ten spawn mail:alice'", "closed": `"shop:{id}"`, "alice.closed": `"shop:{id}"`,
 	} {
 		r.ask(r.sockets.DNS.LocalAddr(), "A "+name+".internal")
 		r.mu.Lock()
