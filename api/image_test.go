@@ -36,6 +36,8 @@ func TestValidateImageAndCalls(t *testing.T) {
 		`"image":"a","user":"a:b:c"`:                              "user",
 		`"command":"a","user":"www"`:                              "user",
 		`"command":"a","writable_root":true`:                      "writable_root",
+		`"image":"a","writable":["appdata:/data"]`:                "writable",
+		`"image":"a","writable":["/srv:/data:rw"]`:                "writable",
 		`"image":"a","writable":["/"]`:                            "writable",
 		`"image":"a","writable":["/a","/a/b"]`:                    "writable",
 		`"image":"a","build":"make"`:                              "build",
@@ -88,6 +90,13 @@ func TestCallersMatch(t *testing.T) {
 
 func TestExpandBrace(t *testing.T) {
 	if got := api.Expand("{brace}id} {id} {brace}brace}", api.Ref{ID: "one"}, "", 0, ""); got != "{id} one {brace}" {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestLiteral(t *testing.T) {
+	const text = "ab{id}#c {name}{data_dir}{port}{socket} {brace}id} {{id}} {other}"
+	if got := api.Expand(api.Literal(text), api.Ref{Service: "a", ID: "one"}, "/d", 1, "/s"); got != text {
 		t.Errorf("got %q", got)
 	}
 }

@@ -153,9 +153,21 @@ func (s *Service) validateWritable(c *fieldChecks) {
 		if s.Image != "" {
 			rel = strings.TrimPrefix(p, "/")
 		}
+		if _, target, docker := strings.Cut(p, ":"); docker && s.Image != "" {
+			check(c, false, "writable", p, wantNoColon(target))
+			continue
+		}
 		below := fs.ValidPath(rel) && rel != "." && !hasNUL(p)
 		check(c, below, "writable", p, want)
 		overlaps := func(o string) bool { return strings.HasPrefix(p+"/", o+"/") || strings.HasPrefix(o, p+"/") }
 		check(c, !below || !slices.ContainsFunc(s.Writable[:i], overlaps), "writable", p, "each folder once, and none inside another")
 	}
+}
+
+// wantNoColon says what to write in place of Docker's SOURCE:TARGET[:MODE], given what follows the source.
+func wantNoColon(target string) string {
+	if target, _, _ = strings.Cut(target, ":"); !path.IsAbs(target) || target == "/" {
+		target = "/var/lib/db"
+	}
+	return fmt.Sprintf(`only the folder in the image, such as %q: each instance has its own, which needs no name; mounts takes "/HOST:/INSIDE"`, path.Clean(target))
 }

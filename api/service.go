@@ -436,6 +436,18 @@ func Expand(text string, ref Ref, dataDir string, port int, socket string) strin
 	).Replace(text)
 }
 
+// Literal writes a text so that Expand gives it back.
+func Literal(text string) string {
+	if !strings.Contains(text, "{") {
+		return text
+	}
+	var pairs []string
+	for _, name := range []string{"name", "id", "data_dir", "port", "socket", "brace"} {
+		pairs = append(pairs, "{"+name+"}", "{brace}"+name+"}")
+	}
+	return strings.NewReplacer(pairs...).Replace(text)
+}
+
 func hasNUL(s string) bool { return strings.ContainsRune(s, 0) }
 
 func validHealth(p string) bool {

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
@@ -117,6 +118,9 @@ func (a *app) readEnvFile(ctx context.Context, name string) (map[string]string, 
 	env, err := typed.Env(typed.Decode(b))
 	if err != nil {
 		return nil, fmt.Errorf("read --env-file: %w", err)
+	}
+	for name, value := range env {
+		env[name] = api.Literal(value) // a password may hold {id}
 	}
 	if _, ok := env["PORT"]; ok { // a laptop's .env usually has it, and no instance would start with it
 		delete(env, "PORT")

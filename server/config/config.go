@@ -348,6 +348,8 @@ type loader struct {
 
 	problems Problems
 	notes    []string // warnings about services
+
+	secretValues bool // the file itself holds the value of a service's secret
 }
 
 // origin is where a setting was given.

@@ -156,12 +156,12 @@ func (l *loader) declareConfigured() {
 	slices.SortStableFunc(l.cfg.Instances, func(a, b api.Ref) int { return strings.Compare(a.Service, b.Service) })
 }
 
-// hasSecrets reports whether the file names a secret variable.
-func (c *Config) hasSecrets() bool {
-	for _, own := range c.InstanceSettings {
+// holdsSecrets reports whether the file has the value of a secret variable. Those of env_file are elsewhere.
+func (l *loader) holdsSecrets() bool {
+	for _, own := range l.cfg.InstanceSettings {
 		if len(own.SecretEnv) > 0 {
 			return true
 		}
 	}
-	return slices.ContainsFunc(c.Services, func(s *api.Service) bool { return len(s.SecretEnv) > 0 })
+	return l.secretValues
 }

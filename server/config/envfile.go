@@ -46,7 +46,8 @@ func (l *loader) readEnvFile(service []string, values map[string]any, s *api.Ser
 		l.add(at, quoted(name)+", whose "+err.Error(), "a file with lines NAME=VALUE", "")
 		return true
 	}
-	for variable := range env {
+	for variable, value := range env {
+		env[variable] = api.Literal(value) // a password may hold {id}
 		if _, own := s.Env[variable]; !own {
 			s.SecretEnv = append(s.SecretEnv, variable)
 		}

@@ -110,7 +110,28 @@ func shellHint(command string) string {
 var foreignKeys = map[string]string{
 	"cmd": "command", "run": "command", "exec": "command", "script": "command", "entrypoint": "command",
 	"cwd": "workdir", "directory": "workdir", "working_dir": "workdir",
-	"volumes": "mounts", "memory": "memory_limit_mb", "host": "bind", "listen": "bind",
+	"volumes": "writable", "memory": "memory_limit_mb", "host": "bind", "listen": "bind",
+}
+
+// dockerKeys says what to write in a service in place of a key of Docker Compose.
+var dockerKeys = map[string]string{
+	"volumes":     `writable = ["/data"] keeps a folder as the instance's data; mounts shows it files of the server`,
+	"ports":       "HTTP needs no key: it arrives at ID.SERVICE.DOMAIN; listen = 5432 opens a port for another protocol",
+	"expose":      "leave it out: other instances reach every port by name; port names the one that the program serves on",
+	"environment": `write env = { NAME = "value" }`,
+	"entrypoint":  "command replaces an image's ENTRYPOINT and CMD, and args alone replaces its CMD",
+	"healthcheck": `write health = "/path", or health_command = "a shell line"`,
+	"depends_on":  "leave it out: a call by name waits for the service, and wakes it",
+	"networks":    "leave it out: allow says who may call a service",
+	"working_dir": "write workdir",
+}
+
+// dockerHint returns the entry of dockerKeys for an unknown key; "" for none.
+func dockerHint(path []string) string {
+	if len(path) != 3 || path[0] != "service" {
+		return ""
+	}
+	return dockerKeys[path[2]]
 }
 
 // likeliest returns the three known keys that the writer of an unknown one most likely meant.

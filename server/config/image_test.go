@@ -138,3 +138,34 @@ func TestEnvFile(t *testing.T) {
 		}
 	}
 }
+
+func TestWordsOfDocker(t *testing.T) {
+	for line, want := range map[string]string{
+		`writable = ["appdata:/srv/x:rw"]`: `such as "/srv/x"`, `allow = []`: `["none"]`,
+		`volumes = ["a:/b"]`: "writable = ", `ports = ["80:80"]`: "listen = ", `expose = [80]`: "leave it out",
+		`environment.A = "b"`: "env = ", `entrypoint = "a"`: "command replaces", `healthcheck = { test = "a" }`: "health_command",
+		`depends_on = ["b"]`: "leave it out", `networks = ["n"]`: "allow says", `working_dir = "/"`: "workdir",
+	} {
+		if _, err := ParseFile([]byte("[service.a]\nimage = 'a'\n"+line), ""); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", line, err, want)
+		}
+	}
+}
+
+// The values of env_file arrive as written, and are no reason to hide tenement.toml.
+func TestEnvFileIsApart(t *testing.T) {
+	dir := write(t, map[string]string{
+		fileName: "[service.a]\nimage = 'a'\nenv_file = 'a.env'\nsecret_env = ['P']\nenv.OWN = '{id}'\n", "a.env": "P=ab{id}#c\n",
+	})
+	if err := os.Chmod(filepath.Join(dir, fileName), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	c, err := Load(options(dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	env := c.Services[0].Env
+	if got := api.Expand(env["P"]+" "+env["OWN"], api.Ref{ID: "one"}, "", 0, ""); got != "ab{id}#c one" || len(c.Warnings) > 0 {
+		t.Errorf("got %q, warnings %q", got, c.Warnings)
+	}
+}

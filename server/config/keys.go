@@ -113,7 +113,7 @@ var serviceKeys = []key[api.Service]{
 		func(s *api.Service) *int { return &s.Port }),
 	count("listen", "port on which every server accepts TCP connections for it; 0: none", 0, 65535, func(s *api.Service) *int { return &s.Listen }),
 	truth("internal", "it has no hosts below the domain; internal names, listen and routes still reach it", func(s *api.Service) *bool { return &s.Internal }),
-	list("allow", `instances that may call it by its internal name, such as "shop:*", "shop:alice" or "*:{id}"; "none": nobody`, func(s *api.Service) *[]api.Callers { return &s.Allow }),
+	allowKey(`instances that may call it by its internal name, such as "shop:*", "shop:alice" or "*:{id}"; "none": nobody`),
 	text("health", "HTTP path whose 200 means healthy", func(s *api.Service) *string { return &s.Health }),
 	text("health_command", `shell line whose exit code 0 means healthy; "none" turns off an image's check`, func(s *api.Service) *string { return &s.HealthCommand }),
 	seconds("health_interval", "seconds between health checks", time.Millisecond, func(s *api.Service) *api.Duration { return &s.HealthInterval }),

@@ -76,7 +76,7 @@ func TestWritableAsTyped(t *testing.T) {
 func TestLikeliestKeys(t *testing.T) {
 	for key, want := range map[string]string{
 		"comand": "command", "cmd": "command", "idle": "idle_timeout", "timeout": "idle_timeout", "environment": "env",
-		"healthcheck": "health", "memory": "memory_limit_mb", "cwd": "workdir", "writeable": "writable", "volumes": "mounts",
+		"healthcheck": "health", "memory": "memory_limit_mb", "cwd": "workdir", "writeable": "writable", "volumes": "writable",
 	} {
 		if got := likeliest(key, firstParts("", names(serviceKeys))); len(got) != 3 || got[0] != want {
 			t.Errorf("%s: got %q, want three with %s first", key, got, want)

@@ -105,6 +105,10 @@ const fewKeys = 5
 // unknown reports an unknown key at path.
 func (l *loader) unknown(path, known []string) {
 	last := path[len(path)-1]
+	if hint := dockerHint(path); hint != "" {
+		l.add(path, "an unknown key", "a key of ten, not of Docker", hint)
+		return
+	}
 	known = slices.Sorted(slices.Values(known))
 	want := "one of " + strings.Join(known, ", ")
 	if len(known) > fewKeys && len(path) > 1 {

@@ -51,6 +51,10 @@ func (l *loader) readService(at []string, values map[string]any) *api.Service {
 		}
 		s.Command = "x" // so that Validate does not report it again
 	}
+	if s.Allow != nil && len(s.Allow) == 0 {
+		l.add(append(slices.Clone(at), "allow"), "[]", `callers, or ["none"] for nobody`, "without the key the default holds")
+	}
+	l.secretValues = l.secretValues || slices.ContainsFunc(s.SecretEnv, func(name string) bool { return s.Env[name] != "" })
 	valuesElsewhere := l.readEnvFile(at, values, s) || l.pushed
 	l.readJobs(at, values, s)
 	l.readInstanceSettings(at, values, s)
@@ -338,4 +342,17 @@ func (l *loader) checkSockets() {
 			l.add(at, quoted(s.Socket)+fmt.Sprintf(" for %d instances", several), "a socket for each instance", "put {id} into it")
 		}
 	}
+}
+
+// allowKey is a list that is left out when it is empty: readService refuses allow = [].
+func allowKey(doc string) key[api.Service] {
+	k := list("allow", doc, func(s *api.Service) *[]api.Callers { return &s.Allow })
+	get := k.get
+	k.get = func(s *api.Service) any {
+		if len(s.Allow) == 0 {
+			return nil
+		}
+		return get(s)
+	}
+	return k
 }

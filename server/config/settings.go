@@ -333,7 +333,7 @@ func (l *loader) exposed() []string {
 				"the next release refuses such a file: chmod 600 %s", f.setting, f.name, f.name))
 		}
 	}
-	if l.cfg.hasSecrets() && open(l.cfg.File) {
+	if l.holdsSecrets() && open(l.cfg.File) {
 		out = append(out, fmt.Sprintf("every user of this machine may read or change %s, which has secret variables: chmod 600 %s", l.cfg.File, l.cfg.File))
 	}
 	return out

@@ -79,7 +79,8 @@ cpu_shares = 200
 not carried over: deploy.resources.reservations.memory`},
 	{one(`ports: ["22:22", "53:53/udp", "[::1]:8000-8001:80-81"]`), "port = 80\nport 22 is not\nonly TCP\nonly the first\ninternal = true\nloopback only\n!serves http"},
 	{one(`ports: ["127.0.0.1:9000:9000", "80:80"]`), "port = 80 # serves\n!internal"},
-	{one(`ports: []`), "internal = true"},
+	{one(`ports: []`), "internal = true\nallow = [\"*:{id}\"]"},
+	{one(`volumes: ["/usr/share:/shared"]`), "/usr/share:/shared:rw\nall instances on a server share /usr/share"},
 	{one(`ports: [{target: 5432, published: "15432"}]`), "port = 5432\n# listen = 15432\ninternal = true"},
 	{one(`expose: [3000, x]`), "port = 3000\ninternal = true\n!listen\n\"x\" is not carried"},
 	{one(`healthcheck: {test: [CMD, check, "a b"], interval: 5s, start_period: 2m, retries: 3}`), `health_command = "check 'a b'"
@@ -134,7 +135,8 @@ DB_USER = "pg"
 A = "my-db:5432"
 "x@pg"
 secret_env = ["DB_PASSWORD", "URL"]
-allow = ["*:{id}", "web:*"]
+allow = ["*:{id}", "web:copy-2"]
+allow = ["*:{id}", "my-db:one", "my_job:one"]
 web = ["one", "copy-2"]
 # [service.my_job]`,
 	},

@@ -159,12 +159,13 @@ func (s *service) withHosts(where, variable, text string) string {
 	return b.String() + text[done:]
 }
 
-// callers lets the copies of other services call this one: their ids differ from its own.
+// callers keeps the instances of one id among themselves, so that tenants who are added later share
+// nothing. The copies of a service have other ids, and are named.
 func (s *service) callers() {
 	allow := []string{"*:{id}"}
 	for _, other := range s.all {
 		if other != s && (other.replicas > 1 || s.replicas > 1) {
-			allow = append(allow, other.name+":*")
+			allow = append(allow, other.asCallers(s)...)
 		}
 		for _, alias := range sortedKeys(other.links) {
 			if other.links[alias] == s.original && alias != s.original {
@@ -172,10 +173,22 @@ func (s *service) callers() {
 			}
 		}
 	}
-	if len(allow) > 1 {
-		s.set("allow", allow)
+	if want := refusal("allow", allow); want != "" {
+		s.note("allow leaves out the copies of services: ten wants %s", want)
+		allow = allow[:1]
 	}
+	s.set("allow", allow)
 	if len(s.aliases) > 0 && len(s.all) > 1 {
 		s.note("its only host name is %s: change files that call it %s", s.name, strings.Join(s.aliases, " or "))
 	}
+}
+
+// asCallers names the instances that need an entry of their own to reach all instances of a service.
+func (s *service) asCallers(called *service) (entries []string) {
+	for _, id := range s.ids() {
+		if id != firstID || called.replicas > 1 {
+			entries = append(entries, s.name+":"+id)
+		}
+	}
+	return entries
 }

@@ -192,7 +192,7 @@ func (s *service) words(key string) (words []string) {
 	}
 	out := make([]string, len(words))
 	for i, word := range words {
-		out[i] = literal(s.withHosts(key, "", word))
+		out[i] = api.Literal(s.withHosts(key, "", word))
 	}
 	return out
 }
@@ -213,7 +213,7 @@ func (s *service) program() {
 			s.set("args", all[1:])
 		}
 	}
-	s.set("workdir", literal(s.first("working_dir")))
+	s.set("workdir", api.Literal(s.first("working_dir")))
 	s.set("user", strings.Trim(s.first("user"), ":")) // "${UID}:${GID}" is often empty
 }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tenement-fleet/tenement/api"
 	"github.com/tenement-fleet/tenement/internal/typed"
 )
 
@@ -168,7 +169,7 @@ func (s *service) writeVariables() string {
 	var file strings.Builder
 	escapes := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 	for _, name := range sortedKeys(s.env) {
-		value := literal(s.withHosts("variable "+name, name, s.env[name]))
+		value := s.withHosts("variable "+name, name, s.env[name])
 		switch {
 		case name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00") || s.private[name] && !envName.MatchString(name):
 			s.note("variable %q is left out: ten can't store its name or value", name)
@@ -176,7 +177,7 @@ func (s *service) writeVariables() string {
 		case s.private[name]:
 			fmt.Fprintf(&file, "%s=\"%s\"\n", name, escapes.Replace(value))
 		default:
-			s.lines = append(s.lines, "env."+line(name, value))
+			s.lines = append(s.lines, "env."+line(name, api.Literal(value)))
 		}
 		if s.private[name] || looksSecret(name, value) {
 			secret = append(secret, name)
@@ -263,10 +264,7 @@ func quoteAfter(open rune, text string) rune {
 	return open
 }
 
-var (
-	plainWord   = regexp.MustCompile(`^[\w./:=@%+,-]+$`)
-	placeholder = regexp.MustCompile(`\{((?:name|id|data_dir|port|socket|brace)\})`)
-)
+var plainWord = regexp.MustCompile(`^[\w./:=@%+,-]+$`)
 
 func shellWord(word string) string {
 	if plainWord.MatchString(word) {
@@ -274,6 +272,3 @@ func shellWord(word string) string {
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
 }
-
-// literal writes a text so that api.Expand gives it back.
-func literal(text string) string { return placeholder.ReplaceAllString(text, "{brace}$1") }

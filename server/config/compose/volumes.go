@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/tenement-fleet/tenement/api"
 )
 
 // volume is an entry of volumes, secrets or configs.
@@ -154,8 +156,9 @@ func (s *service) bind(v volume) {
 		s.note("%s is mounted read-only; if the program writes there, add :rw or move the path to writable", v.target)
 	default:
 		mode = ":rw"
+		s.note("all instances on a server share %s and may write there; if they belong to tenants, move %s to writable", v.source, v.target)
 	}
-	mount := literal(v.source + ":" + v.target + mode)
+	mount := api.Literal(v.source + ":" + v.target + mode)
 	if want := refusal("mounts", []string{mount}); want != "" {
 		s.note("the mount %s is left out: ten wants %s", mount, want)
 		return

@@ -69,6 +69,9 @@ func Secrets(env map[string]string, declared []string) (values []string) {
 	for _, name := range slices.Sorted(maps.Keys(env)) {
 		if slices.Contains(declared, name) || len(env[name]) >= 6 && secretName().MatchString(name) {
 			values = append(values, strings.FieldsFunc(env[name], func(r rune) bool { return r == '\n' || r == '\r' })...)
+			if text := strings.ReplaceAll(env[name], "{brace}", "{"); text != env[name] { // as the program gets it
+				values = append(values, text)
+			}
 			if parts := placeholder().Split(env[name], -1); len(parts) > 1 { // the program gets other text between them
 				values = append(values, slices.DeleteFunc(parts, func(part string) bool { return len(part) < 6 })...)
 			}

@@ -26,6 +26,13 @@ var outputs = []string{
 	"listening\nbye",
 }
 
+func TestSecretWithBraces(t *testing.T) {
+	p := Program{Secrets: Secrets(map[string]string{"P": "ab{brace}id}#c"}, []string{"P"})}
+	if got := p.Mask("bad ab{id}#c"); got != "bad ***" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestErrorLine(t *testing.T) {
 	for _, text := range outputs {
 		_, want, _ := strings.Cut(text, "»")
