@@ -214,9 +214,9 @@ func rolledOut(ctx context.Context, c *client.Client, s *api.Service, _ string) 
 	}
 	if outcome.Kind == api.HistoryHalted {
 		all, _ := c.Instances(ctx, client.InstanceQuery{Service: s.Name}) // only for advice
-		return api.Errorf(api.CodeFailed, "%s%s", s.Halted(), settingsAdvice(all))
+		err = api.Errorf(api.CodeFailed, "%s%s", s.Halted(), settingsAdvice(all))
 	}
-	return err
+	return withLoginAdvice(err)
 }
 
 // settingsAdvice names the way out if an instance's own settings may have halted a rollout. No apply

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"regexp"
 
 	"github.com/hashicorp/terraform-plugin-framework-validators/listvalidator"
 	"github.com/hashicorp/terraform-plugin-framework/attr"
@@ -34,10 +35,36 @@ func imageAttributes(all map[string]schema.Attribute) {
 			"Internal names, `listen` and routes still reach it. Default `false`.",
 	}
 	all["allow"] = schema.ListAttribute{
-		Optional: true, ElementType: types.StringType, Validators: []validator.List{listvalidator.NoNullValues()},
+		Optional: true, ElementType: types.StringType, Validators: []validator.List{listvalidator.NoNullValues(), someCallers{}},
 		MarkdownDescription: "The instances that may call it by its internal name, such as `shop:*`, `shop:alice` or `*:{id}`. " +
 			"`none` alone lets nobody call. Left out: instances with the same id.",
 	}
+}
+
+// someCallers refuses an empty allow. It reads as "nobody", and the API takes it for the default.
+type someCallers struct{}
+
+func (someCallers) Description(context.Context) string {
+	return `allow = [] names no callers: write ["none"] to let nobody call, or leave allow out for the default`
+}
+
+func (v someCallers) MarkdownDescription(ctx context.Context) string { return v.Description(ctx) }
+
+func (v someCallers) ValidateList(ctx context.Context, req validator.ListRequest, resp *validator.ListResponse) {
+	if list := req.ConfigValue; !list.IsNull() && !list.IsUnknown() && len(list.Elements()) == 0 {
+		resp.Diagnostics.AddAttributeError(req.Path, "Empty allow", v.Description(ctx))
+	}
+}
+
+var loginAdvice = regexp.MustCompile(`(run|log in( again)? with) 'ten registry login[^']*'( again)?`)
+
+// withLoginAdvice rewords the reason of a refused pull, which the server writes for the command line.
+func withLoginAdvice(err error) error {
+	if err == nil || !loginAdvice.MatchString(err.Error()) {
+		return err
+	}
+	const advice = "give a ten_image_registry the login in username and password_wo, and raise its password_wo_version"
+	return api.Errorf(api.CodeOf(err), "%s", loginAdvice.ReplaceAllString(err.Error(), advice))
 }
 
 // withImage gives an attribute another default where the service has an image.
