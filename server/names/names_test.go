@@ -54,6 +54,7 @@ func newRig(t *testing.T) *rig {
 			router.PutInstance(&api.Instance{Service: name, ID: id, Source: api.SourceFile, Desired: api.DesiredRunning})
 		}
 	}
+	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}}) // it has several instances
 	shelf := stream.NewSet(stream.Config{})
 	t.Cleanup(shelf.ClearShelf)
 	resolvers := []string{fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)), r.resolver()} // the first is down
@@ -188,7 +189,7 @@ func TestRefusalTellsNothingOfTenants(t *testing.T) {
 		defer r.mu.Unlock()
 		return strings.ReplaceAll(m.String()+r.told[len(r.told)-1], id, "ID")
 	}
-	if exists, missing := answer("bob"), answer("zoe"); exists != missing || !strings.Contains(exists, `allow = ["shop:alice", "*:{id}"] in [service.db]`) {
+	if exists, missing := answer("bob"), answer("zoe"); exists != missing || !strings.Contains(exists, "allow in [service.db] does not let it in") {
 		t.Errorf("got\n%s\nand\n%s", exists, missing)
 	}
 	for i := range 50 {
@@ -196,6 +197,23 @@ func TestRefusalTellsNothingOfTenants(t *testing.T) {
 	}
 	if len(r.told) != maxNotes {
 		t.Errorf("the log has %d lines", len(r.told))
+	}
+}
+
+func TestAdviceOpensNoOtherTenant(t *testing.T) {
+	r := newRig(t)
+	r.config.Router.PutService(&api.Service{Name: "closed", Allow: []api.Callers{api.CallersNone}})
+	r.config.Router.PutService(&api.Service{Name: "mail", Allow: []api.Callers{"*:{id}"}})
+	r.config.Router.PutService(&api.Service{Name: "queue"})
+	for name, want := range map[string]string{
+		"queue": "'ten spawn queue:alice'", "mail": "'ten spawn mail:alice'", "closed": `"shop:{id}"`, "alice.closed": `"shop:{id}"`,
+	} {
+		r.ask(r.sockets.DNS.LocalAddr(), "A "+name+".internal")
+		r.mu.Lock()
+		if got := r.told[len(r.told)-1]; !strings.Contains(got, want) || strings.Contains(got, `"shop:alice"`) {
+			t.Errorf("%s: got %q, want %q", name, got, want)
+		}
+		r.mu.Unlock()
 	}
 }
 

@@ -3,8 +3,6 @@ package names
 import (
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/tenement-fleet/tenement/api"
@@ -74,7 +72,9 @@ func (k *Keeper) refused(call route.Call, err error, short bool) {
 	case unknown:
 		why = "there is no service " + call.To.Service
 	case errors.Is(err, route.ErrNoInstance):
-		why = fmt.Sprintf("there is no instance %s, and a call creates none; 'ten spawn %[1]s' does", call.To)
+		why = noInstance(call.To)
+	case k.lacksNamesake(call):
+		why = noInstance(api.Ref{Service: call.To.Service, ID: call.From.ID}) + ". It may call no other instance of " + call.To.Service
 	default:
 		reason, why = refusedRule, k.whyRefused(call)
 	}
@@ -82,25 +82,28 @@ func (k *Keeper) refused(call route.Call, err error, short bool) {
 	k.tell(call.From, Host(call.To)+" leads nowhere: "+why)
 }
 
-func (k *Keeper) whyRefused(call route.Call) string {
-	var have []api.Callers
-	if s, ok := k.cfg.Router.Service(call.To.Service); ok {
-		if spec := s.Spec(); spec != nil {
-			have = spec.Allow
-		}
+func noInstance(ref api.Ref) string {
+	return fmt.Sprintf("there is no instance %s, and a call creates none; 'ten spawn %[1]s' does", ref)
+}
+
+// lacksNamesake reports whether a call to a service would work if it had an instance with the caller's id.
+func (k *Keeper) lacksNamesake(call route.Call) bool {
+	if call.To.ID != "" {
+		return false
 	}
+	call.To.ID = call.From.ID
+	_, err := k.cfg.Router.Reach(call)
+	return errors.Is(err, route.ErrNoInstance)
+}
+
+// whyRefused advises only an entry for the caller's own id. Any other would open every tenant's instance.
+// The present entries are not shown: they may name tenants.
+func (k *Keeper) whyRefused(call route.Call) string {
 	what := fmt.Sprintf("%s may not call %s, if that exists", call.From, call.To)
 	if call.To.ID == "" {
 		what = fmt.Sprintf("%s has no instance that %s may call", call.To.Service, call.From)
+	} else if call.To.ID != call.From.ID {
+		return fmt.Sprintf("%s. The ids differ, and allow in [service.%s] does not let it in", what, call.To.Service)
 	}
-	// The present entries are not shown: they may name tenants.
-	how := fmt.Sprintf("add %s to allow", strconv.Quote(call.From.String()))
-	if len(have) == 0 || have[0] == api.CallersNone {
-		entries := []string{strconv.Quote(call.From.String())}
-		if len(have) == 0 {
-			entries = append(entries, `"*:{id}"`) // allow replaces the default
-		}
-		how = "set allow = [" + strings.Join(entries, ", ") + "]"
-	}
-	return fmt.Sprintf("%s. To let it call every instance of %s, %s in [service.%[2]s]", what, call.To.Service, how)
+	return fmt.Sprintf(`%s. To let it call %s:%s, put "%s:{id}" into allow in [service.%[2]s]`, what, call.To.Service, call.From.ID, call.From.Service)
 }
