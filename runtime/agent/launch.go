@@ -136,6 +136,10 @@ func (s *supervisor) onLaunched(r launchResult) {
 		if s.startsEmpty && s.run.empty {
 			s.run.note = joinReasons(reasonVanished, s.run.note)
 		}
+		if why := s.agent.cutShort(s.m.Service, s.run); why != "" {
+			s.run.note = joinReasons(why, s.run.note)
+			s.agent.tellCutShort(s.ref)
+		}
 		s.exitCode, s.startsEmpty = nil, false
 		s.refreshView()
 		s.handle(onStarted, "")

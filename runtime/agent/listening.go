@@ -85,5 +85,14 @@ func (s *supervisor) otherPorts() string {
 		s.run.rec.Port, strings.Join(text, ", "), ports[0])
 }
 
+// noPorts says what to do about a starting program that listens on no port; "" if it does, or nobody can tell.
+func (s *supervisor) noPorts() string {
+	l, ok := s.run.proc.(driver.Listener)
+	if !ok || s.m.Service.NetworkOrHost() == api.NetworkNone || s.m.Service.Socket != "" || len(l.Ports()) > 0 {
+		return ""
+	}
+	return "it listens on no port: give a worker a listener or make it a job, and give a slow program more time"
+}
+
 // mostPorts is how many ports a reason names.
 const mostPorts = 5

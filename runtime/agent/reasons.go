@@ -125,7 +125,7 @@ func (s *supervisor) whyLate() string {
 	if wrong := s.otherPorts(); wrong != "" {
 		return wrong
 	}
-	if cause := s.cause(); cause != "" {
+	if cause := joinReasons(s.cause(), s.noPorts()); cause != "" {
 		return tooSlow(s.m.Service) + "; " + cause
 	}
 	return ""

@@ -225,6 +225,7 @@ func (s *supervisor) adoptEnded(r *records.Record) {
 
 func (s *supervisor) adoptLive(r *records.Record, o *api.Observed) {
 	s.refreshView()
+	s.run.note = s.agent.cutShort(s.m.Service, s.run)
 	if r.Endpoint == nil {
 		s.handle(onAdoptedStarting, "")
 	} else {

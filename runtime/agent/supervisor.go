@@ -309,7 +309,7 @@ func due(t, now time.Time) bool { return !t.IsZero() && !t.After(now) }
 func (s *supervisor) tick() {
 	now := s.agent.cfg.Now()
 	if due(s.m.Deadline, now) {
-		s.handle(onDeadline, s.whyLate())
+		s.handle(onDeadline, s.noteCutShort(s.whyLate()))
 	}
 	if due(s.checkAt, now) {
 		s.checkAt = time.Time{}
