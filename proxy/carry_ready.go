@@ -11,9 +11,9 @@ import (
 	"github.com/tenement-fleet/tenement/proxy/route"
 )
 
-// PostgreSQL listens before it lets anybody in, and turns away whoever comes in between. The connection
-// that wakes it always does. So the first clients of a program's run are looked at, and those of
-// PostgreSQL are held as long as it says that it is starting.
+// PostgreSQL and Redis listen before they serve anybody, and turn away whoever comes in between. The
+// connection that wakes them always does. So the first clients of a program's run are looked at, and
+// theirs are held as long as the program says that it is starting.
 
 // Speaks is what a client's first bytes say of its protocol.
 type Speaks string
@@ -21,6 +21,7 @@ type Speaks string
 // The protocols that the proxy tells apart. The empty one has not been looked at.
 const (
 	SpeaksPostgres Speaks = "postgres"
+	SpeaksRedis    Speaks = "redis"
 	SpeaksOther    Speaks = "other"
 )
 
@@ -31,8 +32,12 @@ var errSpeaks = &failure{status: http.StatusPreconditionRequired, text: textUnav
 // not exist.
 const postgresStartup = "\x00\x03\x00\x00user\x00ten\x00\x00"
 
-// postgresWait bounds the answer to it. The program may be no PostgreSQL at all.
-const postgresWait = 2 * time.Second
+// redisPing is answered with -LOADING while Redis or Valkey reads its data. One that wants a password
+// answers -NOAUTH either way, so its clients can't be held.
+const redisPing = "*1\r\n$4\r\nPING\r\n"
+
+// answerWait bounds the answer to either. The program may be something else.
+const answerWait = 2 * time.Second
 
 // awaitReady holds a client until a program of this node takes it, or the time for holding is over. The
 // program then tells the client itself.
@@ -43,7 +48,7 @@ func (c *call) awaitReady(ctx context.Context, backend *route.Backend, to *Desti
 	if to.Speaks == "" && c.peer {
 		return errSpeaks
 	}
-	if to.look() == SpeaksPostgres {
+	if speaks := to.look(); speaks == SpeaksPostgres || speaks == SpeaksRedis {
 		ctx, cancel := context.WithDeadline(ctx, c.holdLimit())
 		defer cancel()
 		unlock, err := c.p.probing.Lock(ctx, backend)
@@ -51,7 +56,7 @@ func (c *call) awaitReady(ctx context.Context, backend *route.Backend, to *Desti
 			return nil //nolint:nilerr // the time is over
 		}
 		defer unlock()
-		for pause := minPause; !backend.Ready.Load() && c.postgresStarts(ctx, backend, to.Port) && c.sleep(pause) == nil; {
+		for pause := minPause; !backend.Ready.Load() && c.stillStarts(ctx, backend, to) && c.sleep(pause) == nil; {
 			pause = min(2*pause, maxPause)
 		}
 		if c.gone() {
@@ -62,18 +67,26 @@ func (c *call) awaitReady(ctx context.Context, backend *route.Backend, to *Desti
 	return nil
 }
 
-// postgresStarts reports whether a program answers with PostgreSQL's error cannot_connect_now.
-func (c *call) postgresStarts(ctx context.Context, backend *route.Backend, port int) bool {
-	conn, err := c.dialProgram(ctx, backend.Endpoint, port)
+// stillStarts reports whether a program answers with Redis's error LOADING, or with PostgreSQL's
+// cannot_connect_now.
+func (c *call) stillStarts(ctx context.Context, backend *route.Backend, to *Destination) bool {
+	conn, err := c.dialProgram(ctx, backend.Endpoint, to.Port)
 	if err != nil {
 		return false
 	}
 	defer conn.Close() //nolint:errcheck // only a question
-	_ = conn.SetDeadline(time.Now().Add(postgresWait))
-	_, _ = conn.Write(append(binary.BigEndian.AppendUint32(nil, uint32(4+len(postgresStartup))), postgresStartup...)) // the read tells
-	answer := make([]byte, 512)
-	n, _ := io.ReadAtLeast(conn, answer, 1) // an error comes in one piece
-	return n > 0 && answer[0] == 'E' && bytes.Contains(answer[:n], []byte("\x00C57P03\x00"))
+	_ = conn.SetDeadline(time.Now().Add(answerWait))
+	ask := func(question []byte) []byte {
+		_, _ = conn.Write(question) // the read tells
+		answer := make([]byte, 512)
+		n, _ := io.ReadAtLeast(conn, answer, 1) // an error comes in one piece
+		return answer[:n]
+	}
+	if to.Speaks == SpeaksRedis {
+		return bytes.HasPrefix(ask([]byte(redisPing)), []byte("-LOADING"))
+	}
+	answer := ask(append(binary.BigEndian.AppendUint32(nil, uint32(4+len(postgresStartup))), postgresStartup...))
+	return bytes.HasPrefix(answer, []byte("E")) && bytes.Contains(answer, []byte("\x00C57P03\x00"))
 }
 
 // look returns what the client speaks. It may wait a moment for the client's first bytes.
@@ -87,8 +100,11 @@ func (to *Destination) look() Speaks {
 }
 
 // SpeaksOf judges a client's first bytes. PostgreSQL's are a short length, and the version 3 or the code of
-// a request.
+// a request. Those of Redis begin an array of strings.
 func SpeaksOf(first []byte) Speaks {
+	if count, ok := bytes.CutPrefix(first, []byte("*")); ok && bytes.HasPrefix(bytes.TrimLeft(count, "0123456789"), []byte("\r\n$")) {
+		return SpeaksRedis
+	}
 	if len(first) >= 8 && first[0] == 0 && first[1] == 0 {
 		if major := binary.BigEndian.Uint16(first[4:]); major == 3 || major == 1234 {
 			return SpeaksPostgres

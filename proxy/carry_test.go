@@ -87,8 +87,16 @@ func TestCarryWakesAndKeepsAwake(t *testing.T) {
 	}
 }
 
-// TestCarryWaitsForPostgres: a client gets no connection that was made while the database was starting.
 func TestCarryWaitsForPostgres(t *testing.T) {
+	waitsFor(t, stream.SSLRequestBytes, "E\x00\x00\x00\x13SFATAL\x00C57P03\x00\x00\n")
+}
+
+func TestCarryWaitsForRedis(t *testing.T) {
+	waitsFor(t, "*2\r\n$3\r\nGET\r\n$1\r\na\r\n", "-LOADING Redis is loading the dataset in memory\r\n")
+}
+
+// waitsFor checks that a client gets no connection that was made while the database was starting.
+func waitsFor(t *testing.T, first, starting string) {
 	rigs, _ := fleet(t, "a1", "b1")
 	ref := everywhere(rigs, "app:one", "b1")
 	for name, g := range rigs {
@@ -97,13 +105,13 @@ func TestCarryWaitsForPostgres(t *testing.T) {
 			defer conn.Close()
 			answer := "ready\n"
 			if accepted.Add(1) <= 3 {
-				answer = "E\x00\x00\x00\x13SFATAL\x00C57P03\x00\x00\n"
+				answer = starting
 			}
 			_, _ = conn.Read(make([]byte, 100))
 			fmt.Fprint(conn, answer)
 		})))
 		for _, want := range []int64{5, 6} { // four questions, and none for the second client
-			_, line, err := g.carry(Destination{Service: "app"}, []byte(stream.SSLRequestBytes)...)
+			_, line, err := g.carry(Destination{Service: "app"}, []byte(first)...)
 			if err != nil || line != "ready" || accepted.Load() != want {
 				t.Errorf("through %s: %q, %v, after %d connections", name, line, err, accepted.Load())
 			}

@@ -226,6 +226,18 @@ func TestPostgres(t *testing.T) {
 	g.want(ask(g.request(g.dial(), stream.SSLRequestBytes, "S")), "refused")
 }
 
+func TestPostgresWithoutName(t *testing.T) {
+	g := newRig(t)
+	g.run("db:alice", 0, plain)
+	secure := tls.Client(g.request(g.dial(), stream.SSLRequestBytes, "S"), &tls.Config{InsecureSkipVerify: true})
+	for _, conn := range []net.Conn{g.dial(), secure} {
+		fmt.Fprint(conn, "\x00\x00\x00\x10\x00\x03\x00\x00user\x00a\x00\x00")
+		if got, err := io.ReadAll(conn); !strings.Contains(string(got), "host=ID.db.example.com") {
+			t.Errorf("%T: got %q, %v", conn, got, err)
+		}
+	}
+}
+
 func TestProgramSpeaksFirst(t *testing.T) {
 	g := newRig(t)
 	g.run("db:main", 100, func(conn net.Conn) net.Conn { fmt.Fprint(conn, "!"); return conn })

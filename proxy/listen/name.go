@@ -36,7 +36,7 @@ func (v *visitor) destination(name string) (to proxy.Destination, _ stream.Reaso
 		}
 		to.ID = m.ID
 	case m.Kind == route.Local, m.Kind == route.Weighted && m.Service == s:
-		if !s.Weighs(v.admitted) {
+		if v.unnamed = true; !s.Weighs(v.admitted) {
 			if t := s.Pick(nil); t != nil {
 				guard, _ := t.Admits(v.addr)
 				return to, stream.ReasonGuard, errGuard(guard)

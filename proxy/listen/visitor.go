@@ -41,6 +41,8 @@ type visitor struct {
 
 	asked bool // has sent PostgreSQL's request for TLS, and was told to begin
 	hello hello
+
+	unnamed bool // has named no instance and no route
 }
 
 // network returns what the visitor is counted by. For IPv6 that is its /64, the smallest network that a
@@ -152,6 +154,8 @@ func (v *visitor) carry(ctx context.Context, encrypted bool, joined func() bool)
 	switch {
 	case err != nil && reached:
 		stream.Reset(v.conn)
+	case err != nil && v.unnamed && !v.reachesAny():
+		v.refuse(ctx, fmt.Sprintf("no instance takes clients that name none: connect with host=ID.%s.%s sslmode=require", v.service, v.cfg.Router.Domain()))
 	case err != nil:
 		v.refuse(ctx, "the database is not available now")
 	}
@@ -194,6 +198,12 @@ func (v *visitor) handshake(ctx context.Context, certificate *tls.Certificate) (
 
 // refuse closes the connection. A client of PostgreSQL is told why.
 func (v *visitor) refuse(ctx context.Context, why string) {
+	if !v.postgres() && proxy.SpeaksOf(v.read) == proxy.SpeaksPostgres { // without TLS
+		_ = v.conn.SetDeadline(time.Now().Add(greetWait))
+		_, _ = v.conn.Write(postgresError("ten: " + why))
+		_ = v.conn.Close()
+		return
+	}
 	if !v.postgres() {
 		stream.Reset(v.conn)
 		return
