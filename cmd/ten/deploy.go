@@ -64,7 +64,7 @@ func (a *app) deployCommand() *cobra.Command {
 				return refused(cmd, fmt.Errorf("a directory goes after --from: 'ten deploy --from %s'", args[0]))
 			}
 			if single {
-				return onInstance(d.version)(cmd, args)
+				return asImage(args[0], onInstance(d.version)(cmd, args))
 			}
 			return d.services(cmd.Context(), append(args, "")[0])
 		},
@@ -82,6 +82,15 @@ func (a *app) deployCommand() *cobra.Command {
 	flags.Lookup("timeout").Usage += " (default for a VERSION: the service's startup_timeout and 5s)"
 	must(d.cmd.MarkFlagDirname("from"))
 	return d.cmd
+}
+
+// asImage adds a hint to the error for a SERVICE:VERSION that may be the name of an image.
+func asImage(arg string, err error) error {
+	_, malformed := api.ParseRef(arg)
+	if err == nil || malformed == nil && api.CodeOf(err) != api.CodeNotFound {
+		return err
+	}
+	return &hintError{err: err, hint: "the argument is SERVICE or SERVICE:VERSION, and 'ten service list' lists the services;\n  " + imageHint}
 }
 
 const lazyUsage = "leave sleeping instances asleep; they change at their next wake"

@@ -166,3 +166,32 @@ func TestLastWordsAreMasked(t *testing.T) {
 		}
 	}
 }
+
+func TestWordsOfDocker(t *testing.T) {
+	w := newWorld(t)
+	for _, line := range []string{"pull nginx", "run nginx", "run -d -p 80:80 nginx", "deploy nginx:1.27", "deploy ghcr.io/acme/shop"} {
+		w.says(t, line, exitUsage, "'ten deploy NAME --image REF'")
+	}
+	w.says(t, "deploy nginx:latest", exitNotFound, "'ten deploy NAME --image REF'")
+	w.says(t, "exec -it notes -- sh", exitUsage, "notes") // the flags pass, and the name does not
+	w.says(t, "service rm", exitUsage, "ten service delete NAME")
+}
+
+func TestEnvFileArrivesAsWritten(t *testing.T) {
+	a := &app{stdin: strings.NewReader("P=ab{id}#c\n")}
+	env, err := a.readEnvFile(t.Context(), "-")
+	if got := api.Expand(env["P"], api.Ref{ID: "one"}, "", 0, ""); err != nil || got != "ab{id}#c" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+func TestPullThatNoServerCanDo(t *testing.T) {
+	able, unable := &api.Member{}, &api.Member{}
+	unable.Lacks = map[string]string{api.LacksImages: "images need root"}
+	for want, nodes := range map[string][]*api.Member{"pulling": {unable, able}, "need root": {unable}} {
+		s := &api.Service{Rollout: &api.Rollout{Phase: api.PhaseBuild, Pulls: true}}
+		if explainPullsBy(nodes, []*api.Service{s}); !strings.Contains(rolloutText(s), want) {
+			t.Errorf("got %q, want %q", rolloutText(s), want)
+		}
+	}
+}

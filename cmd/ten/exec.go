@@ -52,6 +52,8 @@ the instance is removed or moves to another server.`,
 	}
 	cmd.Flags().BoolVarP(&noTerminal, "no-tty", "T", false, "give the command pipes, not a terminal")
 	cmd.Flags().BoolVarP(&noInput, "no-stdin", "n", false, "give the command no input, as a shell loop needs")
+	cmd.Flags().BoolP("interactive", "i", false, "change nothing: the command gets input anyway")
+	cmd.Flags().BoolP("tty", "t", false, "change nothing: in a terminal the command gets one anyway")
 	return cmd
 }
 

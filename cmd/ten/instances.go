@@ -234,7 +234,7 @@ func (a *app) each(cmd *cobra.Command, args []string, what string,
 func about(ref api.Ref, err error) error {
 	switch logs := fmt.Sprintf("'ten logs %s' shows what it printed", ref); api.CodeOf(err) {
 	case api.CodeFailed:
-		return &hintError{err: err, hint: logs + ";\n  files that it does not find though they are there are hidden from it: see 'mounts' and 'isolation'"}
+		return &hintError{err: err, hint: logs}
 	case api.CodeTimeout:
 		return &hintError{err: err, hint: "a program has to listen on 127.0.0.1:$PORT or on the unix socket $SOCKET_PATH, and answer 200 at its health path,\n  within startup_timeout; " + logs}
 	default:

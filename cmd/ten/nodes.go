@@ -251,7 +251,7 @@ cluster needs one.`,
 func (a *app) nodeRemoveCommand() *cobra.Command {
 	var yes, force bool
 	cmd := &cobra.Command{
-		Use: "remove NODE", Short: "Take a node out of the cluster for good",
+		Use: "remove NODE", Aliases: []string{"rm"}, Short: "Take a node out of the cluster for good",
 		Long: `Takes a node out of the cluster for good. It can join again only with an empty
 data directory. If the node is up and has instances, drain it first or use
 --force. The data on the node are lost. The command names the affected instances

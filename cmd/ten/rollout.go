@@ -174,6 +174,7 @@ func rollouts(ctx context.Context, c *client.Client, service string) []*api.Serv
 	if err != nil {
 		return nil
 	}
+	explainPulls(ctx, c, all)
 	return slices.DeleteFunc(all, func(s *api.Service) bool {
 		return s.Rollout == nil || service != "" && s.Name != service
 	})
@@ -184,7 +185,7 @@ func (a *app) noteRollouts(rolling []*api.Service) {
 	for _, s := range rolling {
 		text := s.Halted()
 		if text == "" {
-			text = "service " + s.Name + " is being rolled out: " + s.Rollout.String()
+			text = "service " + s.Name + " is being rolled out: " + rolloutText(s)
 		}
 		a.note("%s", cleanText(text))
 	}

@@ -63,7 +63,7 @@ func readRunArgs(req *api.RunRequest, args []string, dash int) error {
 	case len(args) == 0 || dash == 0:
 		return errors.New("name a service or an instance; 'ten serve' starts the server")
 	case len(args) == 1 && req.Job == "":
-		return errors.New("give a command after --, or --job; 'ten spawn' starts an instance")
+		return errors.New("give a command after --, or --job; 'ten spawn' starts an instance;\n  " + imageHint)
 	case len(args) > 1 && dash != 1:
 		return errors.New("put -- before the command")
 	}

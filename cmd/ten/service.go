@@ -20,7 +20,7 @@ import (
 func (a *app) serviceCommand() *cobra.Command {
 	list := lists(a, &cobra.Command{
 		Use: "list", Short: "List the services", Example: "  ten service list",
-	}, "services", (*client.Client).Services, "no services; declare one in tenement.toml or with 'ten service apply'", serviceTable)
+	}, "services", explainedServices, "no services; declare one in tenement.toml or with 'ten service apply'", serviceTable)
 	get := &cobra.Command{
 		Use: "get NAME", Short: "Print a service as JSON, as 'apply' takes it", Args: between(1, 1),
 		Long: `Prints a service as JSON, in the form that 'apply' takes. The values of secret
@@ -89,7 +89,7 @@ command waits for the outcome, and exits with 8 if the new revision fails.`,
 func (a *app) serviceDeleteCommand() *cobra.Command {
 	var revision uint64
 	cmd := &cobra.Command{
-		Use: "delete NAME", Short: "Remove a service and stop and remove its instances", Args: between(1, 1),
+		Use: "delete NAME", Aliases: []string{"rm"}, Short: "Remove a service and stop and remove its instances", Args: between(1, 1),
 		Long: `Removes a service that 'apply' or the API made, and stops and removes its
 instances. To remove a service of tenement.toml, take it out of the file and run
 'ten reload'.
@@ -213,7 +213,7 @@ func serviceTable(services []*api.Service) *table {
 			listen = fmt.Sprint(s.Listen)
 		}
 		if s.Rollout != nil {
-			rollout = s.Rollout.String()
+			rollout = rolloutText(s)
 		}
 		t.rows = append(t.rows, []string{
 			s.Name, string(s.Isolation), idle, string(s.Source), fmt.Sprint(s.Revision), string(s.Network), internal, listen, image, commandLine(s), rollout,

@@ -73,7 +73,13 @@ func alone(cmd *cobra.Command, subs ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
+// imageHint is for those who come from Docker.
+const imageHint = "'ten deploy NAME --image REF' pulls and runs a container image"
+
 func unknownCommand(parent *cobra.Command, name string) error {
+	if !parent.HasParent() && slices.Contains([]string{"pull", "image", "images"}, name) {
+		return fmt.Errorf("unknown command %q for %q; %s", name, parent.CommandPath(), imageHint)
+	}
 	return fmt.Errorf("unknown command %q for %q%s", name, parent.CommandPath(), didYouMean(parent, name))
 }
 
@@ -149,7 +155,10 @@ func flagError(cmd *cobra.Command, err error) error {
 		error
 		GetSpecifiedName() string
 	}](err); ok && strings.HasPrefix(err.Error(), "unknown flag") {
-		return fmt.Errorf("unknown flag --%s%s", unknown.GetSpecifiedName(), nearFlag(cmd, unknown.GetSpecifiedName()))
+		err = fmt.Errorf("unknown flag --%s%s", unknown.GetSpecifiedName(), nearFlag(cmd, unknown.GetSpecifiedName()))
+	}
+	if cmd.CommandPath() == "ten run" && strings.HasPrefix(err.Error(), "unknown ") && !strings.HasSuffix(err.Error(), "?") {
+		return fmt.Errorf("%w; %s", err, imageHint) // most likely a flag of 'docker run'
 	}
 	return err
 }

@@ -50,7 +50,7 @@ var texts = [...]string{
 	cordoned:        "cordoned",
 	pinnedElsewhere: "pinned to another",
 	isolation:       "isolation ",
-	noImages:        "no images",
+	noImages:        "no support for images, which need a ten that runs as root",
 	noNetwork:       "no private networks",
 	noLimit:         "can't enforce ",
 	unfit:           "can't execute it",

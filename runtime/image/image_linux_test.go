@@ -280,6 +280,7 @@ func TestEveryFormHasOneDigest(t *testing.T) {
 	}
 	check(t, oci.AppendImage(rt.Image(t, here, v1.Config{User: "other"})))
 	for name, want := range map[string]string{
+		write([]byte("\xfd7zXZ\x00\x00\x04")): "'xz -d'", write([]byte("BZh91AY&SY..")): "'bzip2 -d'",
 		string(oci): "several images", write([]byte("text")): "no tar", write(rt.Tar(t, file("bin/sh", ""))): "docker export",
 	} {
 		_, err := Open(t.Context(), name, Options{})

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/klauspost/compress/gzip"
@@ -93,9 +94,25 @@ func decompressed(packed io.Reader) (io.ReadCloser, error) {
 			return nil, err
 		}
 		return d.IOReadCloser(), nil
-	default:
-		return io.NopCloser(r), nil
 	}
+	head, _ := r.Peek(10) // a shorter stream is none of these
+	if name := otherCompression(string(head)); name != "" {
+		return nil, invalid("it is compressed with %s: want gzip, zstd or no compression; '%[1]s -d' unpacks it", name)
+	}
+	return io.NopCloser(r), nil
+}
+
+// otherCompression names the program for a compression that ten does not read; "" for none.
+func otherCompression(head string) string {
+	switch {
+	case strings.HasPrefix(head, "\xfd7zXZ\x00"):
+		return "xz"
+	case strings.HasPrefix(head, "BZh") && strings.HasSuffix(head, "1AY&SY"): // a tar may begin with a name such as BZh
+		return "bzip2"
+	case strings.HasPrefix(head, "\x04\x22\x4d\x18"):
+		return "lz4"
+	}
+	return ""
 }
 
 // metered ends a stream with its context, or when it has used up an allowance.

@@ -387,13 +387,23 @@ func (s *Server) explain(c *call, ref api.Ref, err error) error {
 	} else {
 		fmt.Fprintf(&text, "%s failed: %s", ref, err)
 	}
-	for i, e := range s.lastLines(c, ref, !timedOut) {
+	for i, e := range withoutRepeats(s.lastLines(c, ref, !timedOut)) {
 		if i == 0 {
 			text.WriteString("\nit printed last:")
 		}
 		text.WriteString("\n  " + printable(clipTo(e.Message, 500)))
 	}
 	return &api.Error{Code: code, Message: text.String()}
+}
+
+// withoutRepeats keeps the last of equal lines. A program that is started again says everything again.
+func withoutRepeats(lines []api.LogEntry) (kept []api.LogEntry) {
+	for i, e := range lines {
+		if !slices.ContainsFunc(lines[i+1:], func(later api.LogEntry) bool { return later.Message == e.Message }) {
+			kept = append(kept, e)
+		}
+	}
+	return kept
 }
 
 // behind says why this server, or the one that has an instance, takes no changes; "" if both do.

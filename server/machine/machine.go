@@ -125,7 +125,7 @@ func (a Abilities) Check(s *api.Service) error {
 		})
 	}
 	if why := a.Lacks[api.LacksImages]; why != "" && s.Image != "" {
-		errs = append(errs, api.FieldError{Field: "image", Got: s.Image, Want: "a command on this machine: " + why})
+		errs = append(errs, api.FieldError{Field: "image", Got: s.Image, Want: "a machine that runs images (" + why + ")"})
 	} else if why := a.Lacks[api.LacksNetwork]; why != "" && s.Network == api.NetworkPrivate {
 		errs = append(errs, api.FieldError{Field: "network", Got: string(s.Network), Want: `network = "host" on this machine (for a private network ` + why + ")"})
 	}
