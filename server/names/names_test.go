@@ -56,6 +56,7 @@ func newRig(t *testing.T) *rig {
 	}
 	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}})
 	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}}) // it has several instances
+	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}}) // it has several instances
 	shelf := stream.NewSet(stream.Config{})
 	t.Cleanup(shelf.ClearShelf)
 	resolvers := []string{fmt.Sprint("127.0.0.1:", nettest.ReservePort(t)), r.resolver()} // the first is down
