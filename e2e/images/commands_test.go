@@ -32,16 +32,24 @@ func (s *server) ten(args ...string) string {
 func TestCommandsBesideAProgram(t *testing.T) {
 	need(t, "nginx")
 	t.Parallel()
-	s, ref := serve(t, "n1", service("nginx", `writable_root = true`, `writable = ["/kept"]`, `health_interval = "100ms"`,
+	s, ref := serve(t, "n1", service("nginx", `writable_root = true`, `writable = ["/kept"]`, `rollout.trial = 0`, `health_interval = "100ms"`,
 		`health_command = "if test -e /dev/shm/sick; then echo 'error: feeling sick'; exit 1; fi"`)), one("nginx")
 	s.pulled("nginx")
 	s.spawn(ref)
+	until(t, func() error { // or the failed check would halt its rollout
+		svc, err := s.api.Service(t.Context(), ref.Service)
+		if err == nil && svc.Rollout != nil {
+			err = errors.New("it is still on trial")
+		}
+		return err
+	})
 	s.ten("exec", ref.String(), "--", "sh", "-c", "echo layer >/etc/note; echo data >/kept/note; touch /dev/shm/sick")
 	until(t, func() error {
-		if o := s.await(ref, api.StateRunning).Observed; o.Restarts != 1 {
-			return fmt.Errorf("got %d restarts (%s), want one for its health", o.Restarts, o.Reason)
+		in, err := s.api.Instance(t.Context(), ref)
+		if err == nil && (in.Observed.Restarts != 1 || in.Observed.State != api.StateRunning) {
+			err = fmt.Errorf("got %+v, want one restart for its health", in.Observed)
 		}
-		return nil
+		return err
 	})
 	if history := s.ten("history", ref.String()); !strings.Contains(history, "feeling sick") {
 		t.Errorf("the history does not say why:\n%s", history)

@@ -206,8 +206,14 @@ func TestNames(t *testing.T) {
 			t.Errorf("%q: got %q, want %q", name, got, want)
 		}
 	}
-	if n := len(g.reached); n != 7 {
-		t.Errorf("%d connections have reached a program", n)
+	named := 0
+	for len(g.reached) > 0 {
+		if <-g.reached != "weighted" { // which a client that is slow to speak reaches too, see TestLateName
+			named++
+		}
+	}
+	if named != 4 {
+		t.Errorf("%d connections have reached a program by its name", named)
 	}
 }
 

@@ -54,8 +54,6 @@ func newRig(t *testing.T) *rig {
 			router.PutInstance(&api.Instance{Service: name, ID: id, Source: api.SourceFile, Desired: api.DesiredRunning})
 		}
 	}
-	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}})
-	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}}) // it has several instances
 	router.PutService(&api.Service{Name: "dev", Source: api.SourceFile, Allow: []api.Callers{"shop:*"}}) // it has several instances
 	shelf := stream.NewSet(stream.Config{})
 	t.Cleanup(shelf.ClearShelf)
