@@ -45,7 +45,7 @@ var allowed = map[string][]string{
 	"server/backups":         {"server/bundles", "server/peering", "consensus", "runtime", "api"},
 	"server/certificates":    {"server/peering", "consensus", "api"},
 	"server/usage":           {"proxy/route", "api"},
-	"server/names":           {"proxy/route", "proxy/stream", "runtime/network", "api"},
+	"server/names":           {"proxy/front", "proxy/route", "proxy/stream", "runtime/network", "api"},
 	"server/debug":           {},
 	"server/history":         {"consensus/state", "api"},
 	"server/alerts":          {"consensus", "runtime/metadata", "api"},
