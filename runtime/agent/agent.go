@@ -21,6 +21,7 @@ import (
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/records"
 	"github.com/tenement-fleet/tenement/runtime/agent/internal/slots"
 	"github.com/tenement-fleet/tenement/runtime/agent/users"
+	"github.com/tenement-fleet/tenement/runtime/tree"
 )
 
 // Agent runs this node's instances.
@@ -181,7 +182,7 @@ func (a *Agent) vanished(ref api.Ref) {
 	s := a.supervisors[ref]
 	if s == nil {
 		a.reports.forget(ref)
-		if !a.ephemeral.any(ref) && !a.transfers.has(ref) {
+		if !a.ephemeral.any(ref) && !a.transfers.has(ref) && !a.has(dataPath(ref), tree.LayerDir) {
 			a.logError("socket not removed", ref, a.removeSocketDir(ref))
 			return
 		}
