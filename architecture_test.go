@@ -90,7 +90,7 @@ var allowed = map[string][]string{
 	"runtime/limits":         {"api"},
 	"runtime/runner":         {"api"},
 	"runtime/metadata":       {},
-	"runtime/network":            {"runtime/metadata", "runtime/health", "api"},
+	"runtime/network":        {"runtime/metadata", "runtime/health", "api"},
 	"runtime/storage":        {"runtime/storage", "runtime/archive", "runtime/tree", "runtime/driver", "api"},
 	"runtime/agent":          {"runtime", "api"},
 	"runtime/health":         {"runtime/health", "api"},

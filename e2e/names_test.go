@@ -157,7 +157,7 @@ func (s *ten) checkRefusals() {
 		}
 	}
 	until(s.t, patience, func() error {
-		if out := s.run("logs", "shop:alice"); !strings.Contains(out, `set allow = ["shop:alice", "*:{id}"] in [service.db]`) {
+		if out := s.run("logs", "shop:alice"); !strings.Contains(out, "shop:alice may not call db:bob, if that exists") {
 			return fmt.Errorf("the caller's log does not say why:\n%s", out)
 		}
 		return nil

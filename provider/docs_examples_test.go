@@ -56,6 +56,7 @@ func TestDocExamples(t *testing.T) {
 	r.repository(backups)
 	r.authority()
 	r.Write("slack.url", "http://"+nettest.Refusing(t)+"/"+exampleSecret)
+	r.Write("ghcr.token", exampleSecret)
 	r.run("get")
 	r.run("apply", "-auto-approve")
 	r.run("plan", "-out=second.plan", "-detailed-exitcode") // fails if there is a change

@@ -144,8 +144,13 @@ restore the files of bundles that were changed or deleted on their disks.`,
 
 func (a *app) bundleTable(all []*api.Bundle) *table {
 	t := &table{columns: []column{
-		{title: "BUNDLE"}, {title: "FILES", right: true, drop: 2}, {title: "SIZE", right: true}, {title: "AGE", right: true}, {title: "NEEDED"},
-		{title: "IMAGE FOR", drop: 3, optional: true}, {title: "SERVERS", min: 7, drop: 1, optional: true},
+		{title: "BUNDLE"},
+		{title: "FILES", right: true, drop: 2},
+		{title: "SIZE", right: true},
+		{title: "AGE", right: true},
+		{title: "NEEDED"},
+		{title: "IMAGE FOR", drop: 3, optional: true},
+		{title: "SERVERS", min: 7, drop: 1, optional: true},
 	}}
 	for _, b := range slices.SortedStableFunc(slices.Values(all), func(x, y *api.Bundle) int { return x.CreatedAt.Compare(y.CreatedAt) }) {
 		needed := "no"

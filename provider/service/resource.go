@@ -233,7 +233,6 @@ func attributes() map[string]schema.Attribute {
 		"storage_quota_soft": yesNo("Whether `storage_quota` is measured and reported only.", false),
 		"storage_persist":    yesNo("Whether an instance's data stays when it is stopped or removed; falling asleep never removes any.", true),
 		"kernel":             optional("The kernel's path" + microVM),
-		"rootfs":             optional("What the program sees as `/`: a directory of the node, for a microVM an image. Left out: the node's own system directories."),
 		"vcpus":              amount("Its CPUs" + microVM),
 		"vsock_port":         amount("The vsock port that the program listens on" + microVM),
 		"spawn_on_request":   yesNo("Whether a request for an unknown id creates that instance.", false),
@@ -242,12 +241,18 @@ func attributes() map[string]schema.Attribute {
 		"on_disconnect": choice("What becomes of an instance on a node that is cut off: started elsewhere if it has a replica or no data, started elsewhere without its data, kept where it is, or stopped before it goes on as with replace.",
 			api.DisconnectReplace, api.OnDisconnects()),
 	}
-	all["writable"], all["port"] = writableAttribute(), portAttribute()
-	all["storage_replicas"] = amount("How many other servers keep a replica of each instance's data, up to 4. Left out: none.")
+	placeAttributes(all)
 	deployAttributes(all)
 	imageAttributes(all)
 	times(all, d)
 	return all
+}
+
+// placeAttributes adds where a program has its files and listens.
+func placeAttributes(all map[string]schema.Attribute) {
+	all["writable"], all["port"] = writableAttribute(), portAttribute()
+	all["storage_replicas"] = amount("How many other servers keep a replica of each instance's data, up to 4. Left out: none.")
+	all["rootfs"] = optional("What the program sees as `/`: a directory of the node, for a microVM an image. Left out: the node's own system directories.")
 }
 
 // times adds the durations and sizes.

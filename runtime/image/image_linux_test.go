@@ -202,7 +202,7 @@ func TestHeadersAreNotKept(t *testing.T) {
 	var entries []rt.Entry
 	for i := range count {
 		e := link(fmt.Sprint(strings.Repeat("n", 200), i), strings.Repeat("t", 200))
-		e.Header.PAXRecords = map[string]string{"comment": strings.Repeat("x", padding)}
+		e.PAXRecords = map[string]string{"comment": strings.Repeat("x", padding)}
 		entries = append(entries, e)
 	}
 	content := rt.Tar(t, entries...)

@@ -62,10 +62,20 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 	n.wg.Go(func() { n.exporter.Run(run) })
 	n.wg.Go(func() { n.surveyData(run) })
 	n.wg.Go(func() { n.retryFailed(run) })
+	n.wg.Go(func() { n.certificates.Run(run) })
+	n.declareSettings(run, registriesLater)
+	n.wg.Go(func() { n.alerts.Run(run) })
+	if declareErr != nil { // running programs are served meanwhile
+		n.wg.Go(func() { n.declareLater(run, declareErr) })
+	}
+	return nil
+}
+
+// declareSettings declares the file's settings of the cluster in the background. registriesLater may be nil.
+func (n *Node) declareSettings(run context.Context, registriesLater func(context.Context)) {
 	if n.cfg.Backup.To != "" {
 		n.wg.Go(func() { n.backups.Declare(run, n.cfg.Backup.Plan) })
 	}
-	n.wg.Go(func() { n.certificates.Run(run) })
 	if n.cfg.TLS.Enabled && n.cfg.TLS.ACMEEmail != "" {
 		n.wg.Go(func() { n.certificates.Declare(run, n.cfg.ACME) })
 	}
@@ -73,11 +83,6 @@ func (n *Node) start(ctx context.Context, _ Config) error {
 		n.wg.Go(func() { registriesLater(run) })
 	}
 	n.alerts.Declare(run)
-	n.wg.Go(func() { n.alerts.Run(run) })
-	if declareErr != nil { // running programs are served meanwhile
-		n.wg.Go(func() { n.declareLater(run, declareErr) })
-	}
-	return nil
 }
 
 // catchUp waits briefly for the changes that this node has missed: its instances may have moved.

@@ -38,9 +38,9 @@ func (s suite) imageSpec(t *testing.T) (driver.Driver, driver.Spec) {
 		}
 	}
 	for _, name := range []string{"root/etc", "root/srv", "root/var/cache", "root/run", "data/var/db", "data/layer", "node"} {
-		must(os.MkdirAll(filepath.Join(dir, name), 0o755))
+		must(os.MkdirAll(filepath.Join(dir, name), 0o755)) //nolint:gosec // as in an image
 	}
-	for name, text := range map[string]string{
+	for name, text := range map[string]string{ //nolint:gosec // names of users
 		"root/etc/passwd": "root:x:0:0::/root:/bin/sh\nweb:x:33:33::/home/web:/bin/sh\n", "root/srv/key": "image's\n", "node/secret": "node's\n",
 	} {
 		must(os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))

@@ -104,7 +104,8 @@ tmpfs at /t`,
 		"image = \"shop-a\"\ndocker build -t shop-a .\nbuild.args\nsources at /app\nno longer shared with b\nDIR/s.txt:/run/secrets/s\nsecrets.e is not",
 	},
 	{
-		files{"compose.yaml": `
+		files{
+			"compose.yaml": `
 x-a: &a {image: first, user: a, environment: [A=1, B=1]}
 x-b: &b {image: second, working_dir: /b}
 services:
@@ -113,7 +114,8 @@ services:
   c: {extends: {file: sub/base.yml, service: base}}
   d: {image: x, profiles: [debug]}
 include: [sub/more.yml]`, "sub/base.yml": "services: {base: {image: base, volumes: ['./f.ini:/f.ini:ro']}}", "sub/more.yml": "services: {e: {image: more}}",
-			"compose.override.yaml": "services: {a: {ports: !override [81], working_dir: !reset null}}"},
+			"compose.override.yaml": "services: {a: {ports: !override [81], working_dir: !reset null}}",
+		},
 		"!second\nuser = \"own\"\nenv.B = \"1\"\nenv.B = \"2.10\"\nport = 81\n!port 80 is\nDIR/sub/f.ini\n# [service.d]\n# d = \nimage = \"more\"",
 	},
 	{

@@ -86,9 +86,10 @@ func (r *reader) expand(s string, lookup func(string) (string, bool), depth int)
 func cutBrace(s string) (inside, after string, _ error) {
 	open := 1
 	for i := range len(s) {
-		if s[i] == '{' {
+		switch s[i] {
+		case '{':
 			open++
-		} else if s[i] == '}' {
+		case '}':
 			if open--; open == 0 {
 				return s[:i], s[i+1:], nil
 			}
