@@ -29,7 +29,8 @@ func (s suite) imageSpec(t *testing.T) (driver.Driver, driver.Spec) {
 	spec := driver.Spec{
 		Ref: api.Ref{Service: "image", ID: "a"}, Path: "sh", Dir: "/srv", Env: []string{"PATH=/usr/bin:/bin"},
 		Root: dir + "/root", Data: dir + "/data", UID: imageUser, GID: imageUser, Hosts: "127.0.0.1 localhost own\n",
-		Image: &driver.Image{User: driver.User{Name: "web", UID: 33, GID: 33, Home: "/home/web"}, Volumes: []string{"/var/db"}},
+		Resolver: "nameserver 127.0.0.11\n",
+		Image:    &driver.Image{User: driver.User{Name: "web", UID: 33, GID: 33, Home: "/home/web"}, Volumes: []string{"/var/db"}},
 	}
 	must := func(err error) {
 		t.Helper()
@@ -237,7 +238,7 @@ func (s suite) imagesAtOnce(t *testing.T) {
 	var starts sync.WaitGroup
 	for range 8 {
 		starts.Go(func() {
-			for range 8 {
+			for range 24 {
 				own := spec
 				own.Start, own.Path = newStart(), "true"
 				p, err := d.Start(t.Context(), own)

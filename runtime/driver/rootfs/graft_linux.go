@@ -36,6 +36,7 @@ var (
 func (a *assembly) takeFromNode(spec driver.Spec) error {
 	t := &Tree{kind: memory, options: "mode=755,size=1m"}
 	spec.Cgroup, spec.Writable = nil, nil // only the program's own process can mount its cgroup
+	spec.Resolver = ""                    // see takeFiles; a file that is written here could keep this mount from becoming read-only
 	if err := t.addKernel(spec, !a.Kernel); err != nil {
 		return err
 	}
