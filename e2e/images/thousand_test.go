@@ -49,7 +49,7 @@ func diskUsage(t *testing.T, dirs ...string) float64 {
 // that of the same program from the machine.
 func TestThousandInstances(t *testing.T) {
 	need(t, siteImage)
-	const count, turns = 1000, 101
+	const count = 1000
 	image := built[siteImage]
 	root := t.TempDir()
 	if out, err := image.shell(t.Context(), t.TempDir(), `cp -a . "$1"`, root).CombinedOutput(); err != nil {
@@ -58,10 +58,11 @@ func TestThousandInstances(t *testing.T) {
 	host, err := os.MkdirTemp("", "")
 	must(t, err)
 	must(t, errors.Join(os.Chmod(host, 0o755), os.Link(root+"/bin/busybox", host+"/busybox"), os.Link(root+"/var/www/index.html", host+"/index.html")))
-	s := serve(t, "n1", service(siteImage)+fmt.Sprintf(
-		"[service.host]\ncommand = \"./busybox httpd -f -p 127.0.0.1:{port}\"\nworkdir = %q\nisolation = \"namespace\"\n", host))
+	program := fmt.Sprintf("command = \"./busybox httpd -f -p 127.0.0.1:{port}\"\nworkdir = %q\n", host)
+	s := serve(t, "n1", service(siteImage)+"[service.host]\n"+program+"[service.private]\nnetwork = \"private\"\n"+program)
 	s.pulled("site")
 	s.spawn(one("host"))
+	s.spawn(one("private"))
 	s.spawn(one("site"))
 
 	own := filepath.Join(s.dataDir, ".ten")
@@ -99,10 +100,17 @@ func TestThousandInstances(t *testing.T) {
 	if files := report(count); files > 1.1*size {
 		t.Errorf("the tree and the data directories take %.2f times the image's size, want at most 1.1", files/size)
 	}
+	s.compareWakes()
+}
 
+// compareWakes wakes the image and the machine's program in turns, without a pause. The bound holds
+// between programs on the same kind of network; what that network costs in such a burst is printed.
+func (s *server) compareWakes() {
+	const turns = 101
+	t := s.t
 	wakes := map[string][]time.Duration{}
 	for range turns {
-		for _, name := range []string{"site", "host"} {
+		for _, name := range []string{"site", "host", "private"} {
 			_, err := s.api.Stop(t.Context(), one(name), false)
 			must(t, err)
 			s.await(one(name), api.StateAsleep)
@@ -110,8 +118,9 @@ func TestThousandInstances(t *testing.T) {
 		}
 	}
 	median := func(name string) time.Duration { return slices.Sorted(slices.Values(wakes[name]))[turns/2] }
-	t.Logf("median wake: %s from the image, %s from the machine", median("site"), median("host"))
-	if median("site") > median("host")*5/4 {
+	t.Logf("median wake: %s from the image, %s from the machine on a private network, %s on its own network",
+		median("site"), median("private"), median("host"))
+	if median("site") > median("private")*5/4 {
 		t.Error("a wake from the image takes over a quarter longer")
 	}
 }
