@@ -27,7 +27,7 @@ func NewUsers(uid, gid, id int) (*os.File, error) {
 		Syscall(what, unix.SYS_UNSHARE, unix.CLONE_NEWUSER),
 		leave(),
 	}}
-	child, err := p.run(0, nil)
+	child, err := p.run(unix.CLONE_FILES, nil) // a copy of all descriptors would cost more than the rest
 	if err != nil {
 		return nil, err
 	}
