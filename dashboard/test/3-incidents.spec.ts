@@ -88,6 +88,9 @@ test("a lost server, seen from another one and from itself", async ({ admin: pag
   await signIn(own, cluster.three, cluster.token);
   const three = (await cluster.members()).find((m) => m.name === "three")!;
   const victim = (await cluster.instances()).find((i) => i.node === three.id && i.service === "notes" && i.observed?.state === "running")!;
+  await cluster.visit(`${victim.id}.notes`, "/save?kib=1"); // only an instance with data fails over
+  const replicas = () => cluster.api<{ service: string; id: string; nodes?: string[] }[]>("GET", "/storage/replicas");
+  await expect.poll(async () => (await replicas()).some((r) => r.service === "notes" && r.id === victim.id && r.nodes?.length)).toBe(true);
   const clicks = await countClicks(page);
   await cluster.three.die();
 
