@@ -119,7 +119,7 @@ func (s *server) compareWakes() {
 	median := func(name string) time.Duration { return slices.Sorted(slices.Values(wakes[name]))[turns/2] }
 	t.Logf("median wake: %s from the image, %s from the machine on a private network, %s on its own network",
 		median("site"), median("private"), median("host"))
-	if median("site") > median("host")*2 { // a guard against a step back; docs/images.md has the ratios found
-		t.Error("a wake from the image takes over twice as long")
+	if median("site") > median("host")*5/4 {
+		t.Error("a wake from the image takes over a quarter longer")
 	}
 }
