@@ -206,6 +206,7 @@ func (m *machine) call(ctx context.Context, method, path string, in, out any) (i
 		return 0, err
 	}
 	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("User-Agent", "tenement-client") // others also get seconds of uptime, which follow the clock and not the state
 	if *m.token != "" {
 		req.Header.Set("Authorization", "Bearer "+*m.token)
 	}
