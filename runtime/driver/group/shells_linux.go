@@ -21,7 +21,8 @@ var shells = []string{"sh", "ash", "bash", "dash", "zsh"}
 
 const (
 	mostShellDepth = 4 // an init, an entrypoint and a shell-form command may stand above the program
-	shellLook      = 5 * time.Millisecond
+	firstShellLook = 300 * time.Microsecond
+	lastShellLook  = 20 * time.Millisecond
 	shellStopWait  = 200 * time.Millisecond
 )
 
@@ -94,7 +95,7 @@ func (p *process) signalBelow(shells []int, sig syscall.Signal) {
 
 // lookUntil returns when a condition holds, the time is up, or the process has ended or is released.
 func (p *process) lookUntil(limit <-chan time.Time, holds func() bool) {
-	for pause := shellLook / 16; !holds(); pause = min(2*pause, 4*shellLook) {
+	for pause := firstShellLook; !holds(); pause = min(2*pause, lastShellLook) {
 		select {
 		case <-time.After(pause):
 		case <-limit:
